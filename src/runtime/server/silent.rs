@@ -1,15 +1,16 @@
-//! Finds out whether a query lacks the series of a node or proxy that is lost.
+//! Finds out what a query reads, and whether it lacks the series of a node or proxy that is lost.
 
 use std::collections::BTreeMap;
 
 use crate::alerts::RuleSource;
+use crate::model::alert::{Rule, RuleFile, RuleGroup};
 use crate::model::job::JobKind;
 use crate::model::name::{JobId, ProjectName};
 use crate::model::node::NodeState;
 use crate::queries::MetricsQueryError;
 use crate::series::names::{ALLOCATION, INSTANCE, JOB, NODE, PROJECT};
 use crate::series::promql::{Query, QuerySteps};
-use crate::series::{Labels, SeriesSelection, job_label};
+use crate::series::{Labels, QueryBudget, SeriesSelection, job_label};
 use crate::state::State;
 
 /// The time before a loss in which the reporter's series are looked for.
@@ -19,6 +20,44 @@ const BEFORE_LOSS_MS: i64 = 5 * 60_000;
 pub(crate) fn selections_of(expr: &str, at: i64) -> Vec<SeriesSelection> {
     let selections = Query::parse(expr).and_then(|query| query.selections(QuerySteps::once(at)));
     selections.unwrap_or_default().into_values().collect()
+}
+
+/// The recording rules of a project and of the cluster whose results a query reads, also through
+/// other rules. Each comes after those that it reads.
+pub(crate) fn recording_rules<'s>(
+    (state, project): (&'s State, Option<&ProjectName>),
+    expr: &str,
+    at: i64,
+    budget: &QueryBudget,
+) -> Vec<(&'s RuleFile, &'s RuleGroup, &'s Rule)> {
+    let mut unread: Vec<(&RuleFile, &RuleGroup, &Rule)> = Vec::new();
+    for file in state.alerts().files_of(None).into_iter().chain(state.alerts().files_of(project)) {
+        for group in &file.groups {
+            let recording = group.rules.iter().filter(|rule| rule.is_recording);
+            unread.extend(recording.map(|rule| (&**file, group, rule)));
+        }
+    }
+    let reads = |selection: &SeriesSelection, rule: &Rule| match selection.name() {
+        Some(name) => name == rule.name,
+        None => {
+            let matchers = selection.matchers_of("__name__");
+            let by_name = SeriesSelection { matchers, ..selection.clone() };
+            by_name.matches(&Labels::new(&rule.name, []), budget).unwrap_or(true)
+        }
+    };
+    let mut ordered = Vec::new();
+    let mut path = vec![(None, selections_of(expr, at))];
+    while let Some((_, selections)) = path.last() {
+        let is_read = |rule: &Rule| selections.iter().any(|selection| reads(selection, rule));
+        match unread.iter().position(|(.., rule)| is_read(rule)) {
+            Some(position) => {
+                let next = unread.remove(position);
+                path.push((Some(next), selections_of(&next.2.expr, at)));
+            }
+            None => ordered.extend(path.pop().and_then(|(rule, _)| rule)),
+        }
+    }
+    ordered
 }
 
 /// The job of a task's series.

@@ -12,8 +12,14 @@ fn service(name: &str, page: Option<&str>, more: &str) -> String {
     )
 }
 
+/// Its stored results are those from before the canaries. The first rule reads the second.
+const RECORDING: &str = "groups: [{ name: g, interval: 1h, rules: [\
+    { record: 'job:broken:max', expr: 'max without (instance) (node:broken:max)' }, \
+    { record: 'node:broken:max', expr: 'max by (orch_project, orch_job, instance) (app_broken)' }] }]";
+
 fn checked(name: &str, page: Option<&str>) -> String {
-    let query = format!("max(app_broken{{orch_job=\"{name}\"}}) < 1");
+    let series = if name.ends_with("-rule") { "job:broken:max" } else { "app_broken" };
+    let query = format!("max({series}{{orch_job=\"{name}\"}}) < 1");
     let update = format!(
         "canary: 1, min_healthy: 0s, steps: [{{ check: 5s }}], checks: {{ query: '{query}' }}"
     );
@@ -23,12 +29,15 @@ fn checked(name: &str, page: Option<&str>) -> String {
 #[test]
 fn a_canary_beside_its_replica_has_its_own_series_and_a_replica_that_is_down_has_up_0() {
     let cluster = Cluster::single("process");
-    let names = ["bad", "good", "mute"];
+    let names = ["bad", "good", "mute", "bad-rule", "good-rule", "mute-rule"];
     for name in names {
         cluster.run(&checked(name, Some("app_broken 0")));
     }
-    for (name, page) in names.into_iter().zip([Some("app_broken 1"), Some("app_broken 0.5"), None])
-    {
+    let recording = cluster.path().join("recording.yaml");
+    std::fs::write(&recording, RECORDING).unwrap();
+    cluster.orch(&["alert", "put", &recording.display().to_string()]).ok();
+    let pages = [Some("app_broken 1"), Some("app_broken 0.5"), None];
+    for (name, page) in names.into_iter().zip(pages.into_iter().cycle()) {
         cluster.submit(&checked(name, page));
     }
     cluster.submit(&service(
@@ -62,5 +71,9 @@ fn a_canary_beside_its_replica_has_its_own_series_and_a_replica_that_is_down_has
     crate::notifications::wait_for_text("the comparison of the query is false", || status("bad"));
     wait_for(&http, r#"app_broken{orch_job="good", orch_canary=""} == 0.5"#);
     crate::notifications::wait_for_text("no samples of the canary mute.0 on n1", || status("mute"));
+    let failed = || cluster.orch(&["status", "bad-rule"]).to_string();
+    crate::notifications::wait_for_text("the comparison of the query is false", failed);
+    wait_for(&http, r#"app_broken{orch_job="good-rule", orch_canary=""} == 0.5"#);
+    crate::notifications::wait_for_text("the canary mute-rule.0 on n1", || status("mute-rule"));
     assert!(ask(&http, r#"app_broken{orch_canary=""} == 1"#).is_empty());
 }

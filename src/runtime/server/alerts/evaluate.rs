@@ -13,12 +13,15 @@ use crate::limits::{ALERT_BYTES_MAX, ALERTS_MAX, RECORDED_SERIES_MAX, TEMPLATE_Q
 use crate::model::alert::{
     ALERT_NAME, Alert, AlertId, LabelSet, Rule, RuleFile, RuleGroup, fingerprint, format_labels,
 };
+use crate::model::measured::Measured;
 use crate::model::time::Timestamp;
 use crate::series::names::{INSTANCE, NODE_CPU_USED, PROJECT};
-use crate::series::promql::{Query, QueryData, QueryResult, QuerySteps, Values, format_number};
+use crate::series::promql::{
+    LOOKBACK_MS, Query, QueryData, QueryResult, QuerySteps, Values, format_number,
+};
 use crate::series::recorded::RecordedSeries;
 use crate::series::{GRID_MS, Labels, Matcher, SeriesSelection, job_label};
-use crate::silent::lost_reporters;
+use crate::silent::{job_of, lost_reporters, recording_rules};
 use crate::state::State;
 use crate::state::alerts::AlertChange;
 
@@ -154,6 +157,39 @@ impl<'a> RuleEvaluator<'a> {
         }
     }
 
+    /// The values of an expression, for which the recording rules that it reads are evaluated first:
+    /// their stored results lag by an interval or more. Also returns all that was read.
+    pub(crate) async fn current_values(
+        mut self,
+        expr: &str,
+        state: &'a State,
+    ) -> Result<(Measured<Vec<f64>>, Vec<SeriesSelection>), RuleError> {
+        let own = self.file;
+        let budget = self.source.query_budget();
+        let rules = recording_rules((state, own.project.as_ref()), expr, self.at, &budget);
+        for (file, group, rule) in rules {
+            self.file = file;
+            let selection = SeriesSelection {
+                matchers: vec![Matcher::named(&rule.name)],
+                from: self.at - LOOKBACK_MS,
+                to: self.at,
+                labels_only: true,
+            };
+            let stored = self.source.read(selection, file.project.clone()).await?;
+            // These end unless the rule repeats them. A task may export the same name.
+            let ending = stored.labels().filter(|labels| job_of(labels).is_none());
+            let previous = RecordedSeries(ending.map(|one| (one.clone(), Vec::new())).collect());
+            if self.recording_rule(rule, group, &previous).await.is_err() {
+                // The error of a cluster's rule may name the series of other projects.
+                let why = format!("the rule that records {} fails", rule.name);
+                return Ok((Measured::Missing(why), Vec::new()));
+            }
+        }
+        self.file = own;
+        let values = self.samples(expr).await?.into_iter().map(|(_, value)| value).collect();
+        Ok((Measured::new(values, self.gap), self.selections))
+    }
+
     /// Evaluates an expression at these steps, or else at `at`.
     pub(super) async fn query(
         &mut self,
@@ -189,7 +225,11 @@ impl<'a> RuleEvaluator<'a> {
             if let Some(why) = found.gaps.pop().or(failed) {
                 self.gap = Some(format!("incomplete data: {why}"));
             }
-            self.recorded.add_to(&mut found, &selection, self.at, &budget)?;
+            // The results of the cluster's rules may be those of any project.
+            let mut visible = selection.clone();
+            let project = self.file.project.as_ref();
+            visible.matchers.extend(project.map(|name| Matcher::is(PROJECT, name.as_str())));
+            self.recorded.add_to(&mut found, &visible, self.at, &budget)?;
             data.put(key, found);
             self.selections.push(selection);
         }

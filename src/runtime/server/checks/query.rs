@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use crate::alerts::RuleSource as _;
+use crate::alerts::{RuleError, RuleEvaluator, RuleSource as _};
+use crate::model::alert::RuleFile;
 use crate::model::capability::Capability;
 use crate::model::measured::Measured;
 use crate::model::name::JobId;
 use crate::series::names::{CANARY, INSTANCE, JOB, UP};
-use crate::series::promql::{QueryResult, QuerySteps};
 use crate::series::{Matcher, SeriesSelection, job_label};
-use crate::silent::{job_of, lost_reporters, selections_of};
+use crate::silent::{job_of, lost_reporters};
 use crate::state::State;
 use crate::{MetricsQueryError, MetricsReader};
 
@@ -24,20 +24,13 @@ pub(super) async fn evaluate(
     (state, id): (&State, &JobId),
     expr: &str,
     at: i64,
-) -> Result<Measured<Vec<f64>>, MetricsQueryError> {
-    reader.projects = Some([id.project.clone()].into());
-    let result = reader.evaluate(expr, (QuerySteps::once(at), Some(at))).await;
-    let values = match result? {
-        QueryResult::Vector(series) => series.iter().map(|one| one.2).collect(),
-        QueryResult::Scalar(values) => values.iter().map(|one| one.1).collect(),
-        _ => Vec::new(),
-    };
-    let selections = selections_of(expr, at);
-    let mut gap = reader.gaps.pop();
-    if gap.is_none() {
-        let lost = lost_reporters(reader, (state, Some(&id.project)), &selections).await?;
-        gap = lost.into_values().next();
-    }
+) -> Result<Measured<Vec<f64>>, RuleError> {
+    let scope = RuleFile { project: Some(id.project.clone()), ..RuleFile::default() };
+    let (values, selections) =
+        RuleEvaluator::new(&mut *reader, &scope, at).current_values(expr, state).await?;
+    let Measured::Complete(values) = values else { return Ok(values) };
+    let lost = lost_reporters(reader, (state, Some(&id.project)), &selections).await?;
+    let mut gap = lost.into_values().next();
     if gap.is_none() {
         gap = missing_canary(reader, (state, id), selections, at).await?;
     }
