@@ -60,8 +60,11 @@ pub fn progress(
     {
         return ProgressReport { updated: job.replicas(), ready: job.replicas(), ..progress };
     }
+    let is_service = matches!(job.spec().kind, JobKind::Service { .. });
+    let is_surplus =
+        |alloc: &Allocation| is_service && alloc.index >= wanted && job.runs_current(alloc.version);
     let mut coming: Option<&Allocation> = None;
-    for alloc in state.allocs_of(id).filter(|alloc| alloc.is_active()) {
+    for alloc in state.allocs_of(id).filter(|alloc| alloc.is_active() && !is_surplus(alloc)) {
         if !job.runs_current(alloc.version) {
             progress.old += 1;
         } else if settled.contains(alloc) {
@@ -270,6 +273,24 @@ pub(super) fn never_fails(state: &State, id: &JobId) -> bool {
     state.marathon().holder(id).is_some() || state.job(id).is_some_and(|job| job.plan().is_some())
 }
 
+/// The ready replicas of a service beyond its number, which serve until those that stay are ready.
+pub fn surplus_replicas<'s>(state: &'s State, job: &Job) -> Vec<&'s Allocation> {
+    if !matches!(job.spec().kind, JobKind::Service { .. }) {
+        return Vec::new();
+    }
+    let id = job.spec().id();
+    let wanted = state.running_replicas(job);
+    let surplus = state.live_of(&id).filter(|alloc| alloc.index >= wanted && alloc.available());
+    surplus.map(|alloc| &**alloc).collect()
+}
+
+/// Whether a lower number is all that is left to deploy, so that a failure stops nothing else.
+fn is_scaling_down(state: &State, job: &Job, id: &JobId) -> bool {
+    job.scaling.is_none()
+        && !surplus_replicas(state, job).is_empty()
+        && state.live_of(id).all(|alloc| job.runs_current(alloc.version))
+}
+
 /// When a deployment without progress fails, and what happens then.
 pub(super) fn deadline(
     state: &State,
@@ -280,7 +301,7 @@ pub(super) fn deadline(
     let same = deployment.from.is_some_and(|from| job.runs_current(from));
     let project = &deployment.job.project;
     let waits = || waits_for(state, job).is_some() || state.inactive_block(project).is_some();
-    if same
+    if (same && !is_scaling_down(state, job, &deployment.job))
         || deployment.status != DeploymentStatus::Running
         || waits()
         || never_fails(state, &deployment.job)
@@ -288,13 +309,14 @@ pub(super) fn deadline(
         return (None, String::new());
     }
     let then = match deployment.from {
-        Some(from) if update.auto_revert => {
+        Some(from) if update.auto_revert && !same => {
             format!("the deployment fails and reverts to version {from}")
         }
         _ => "the deployment fails".to_owned(),
     };
     // If a replica of a complete set fails after hours, the deadline starts again.
     let stumbled = match update.strategy {
+        _ if same => Some(job.current().at),
         UpdateStrategy::Rolling => None,
         _ => state
             .allocs_of(&deployment.job)

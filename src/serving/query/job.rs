@@ -9,12 +9,14 @@ use crate::jobfile::warnings as variables_in;
 use crate::limits::{API_FAILURES_SHOWN_MAX, API_PAGE_ROWS_MAX};
 use crate::model::allocation::{AllocStatus, Allocation, Health, TaskState};
 use crate::model::container::COMPOSE_SERVICE_LABEL;
+use crate::model::deployment::DeploymentStatus;
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::JobId;
 use crate::model::quota::{Measure, QuotaUsage};
 use crate::model::run::RunStatus;
 use crate::model::time::Timestamp;
 use crate::planner::dependencies::{Blocker, blocked_by, waits_for};
+use crate::planner::progress::surplus_replicas;
 use crate::planner::scheduler::{
     PlacementExplanation, certainly_fits, explain, explain_replica, refusal_when_empty,
 };
@@ -170,6 +172,12 @@ fn count(state: &State, id: &JobId, job: &Job) -> ReplicaCounts {
         counts.exited += u32::from(alloc.has_exited());
         counts.healthy += u32::from(alloc.available());
         counts.up_to_date += u32::from(alloc.available() && job.runs_current(alloc.version));
+    }
+    // A deployment does not count the replicas that are going to stop.
+    if state.latest_deployment(job).is_some_and(|own| own.status != DeploymentStatus::Successful) {
+        let surplus = surplus_replicas(state, job);
+        let current = surplus.iter().filter(|alloc| job.runs_current(alloc.version));
+        counts.up_to_date = counts.up_to_date.saturating_sub(current.count() as u32);
     }
     if has_scrape_error {
         counts.scrape_warning = incident::scrape_warning(state, id);

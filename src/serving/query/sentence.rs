@@ -9,7 +9,7 @@ use crate::model::reason::legacy;
 use crate::model::run::RunId;
 use crate::model::time::Timestamp;
 use crate::planner::dependencies::waits_for;
-use crate::planner::progress::progress;
+use crate::planner::progress::{progress, surplus_replicas};
 use crate::planner::scheduler::{NodeRefusal, explain_replica};
 use crate::query::allocation::newest;
 use crate::query::job::ReplicaCounts;
@@ -350,7 +350,19 @@ impl SummaryInput<'_> {
                 _ => "is scaled to 0 replicas".to_owned(),
             };
         }
-        match self.worst_problem() {
+        let problem = self.worst_problem();
+        if let Some(trouble) = &problem
+            && let Some(kept) = surplus_replicas(self.state, self.job).first()
+        {
+            return format!(
+                "can't scale down to {} yet: {}; {}.{} serves in the meantime",
+                replicas(desired),
+                trouble.clause(),
+                self.id.name,
+                kept.index
+            );
+        }
+        match problem {
             None if exited >= desired => {
                 format!("has exited with code 0; to run it again: orch restart {}", self.id)
             }

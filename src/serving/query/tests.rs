@@ -24,6 +24,7 @@ mod exited;
 mod incidents;
 mod migrations;
 mod passwords;
+mod scale_down;
 mod unused_data;
 mod writers;
 

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use super::ScalingInputs;
 use super::rule::{LoadFilter, PaceLimit, Stabilizer};
-use super::signals::NO_PROXY;
+use super::signals::{NO_PROXY, message_activity};
 use crate::model::autoscale::{
     AutoscalePolicy, ScalingCause, ScalingDecision, ScalingLimit, ScalingPace, ScalingSignal,
     SignalReading,
@@ -38,6 +38,8 @@ pub struct ServiceScaler {
     /// The time of the last decision, with the job's creation, which moves if cluster time is set.
     last: Option<(Timestamp, Timestamp)>,
     unmeasured_since: Option<Timestamp>,
+    /// The [`message_activity`] at the last decision.
+    activity: Option<u64>,
 }
 
 impl ServiceScaler {
@@ -111,6 +113,10 @@ impl ServiceScaler {
         let traffic = inputs.traffic.get(id);
         let is_requested =
             traffic.into_iter().flatten().any(|one| one.active > 0 || one.rate > 0.0);
+        // A worker that keeps up has no backlog at any decision.
+        let activity = message_activity(state, id, job);
+        let earlier = std::mem::replace(&mut self.activity, activity);
+        let is_consuming = from > 0 && earlier.is_some() && earlier != activity;
         let lacks_proxy = policy.min == 0 && traffic.is_none() && !job.spec().expose.is_empty();
         let gap = gap.or_else(|| lacks_proxy.then(|| NO_PROXY.to_owned()));
         let is_deploying = state.latest_deployment(job).is_some_and(|latest| latest.active());
@@ -123,6 +129,7 @@ impl ServiceScaler {
             (policy.min, ScalingCause::Minimum),
             (scheduled.map(|one| one.min).max().unwrap_or(0), ScalingCause::Schedule),
             (u32::from(is_requested), ScalingCause::Requested),
+            (u32::from(is_consuming), ScalingCause::Load),
             (u32::from(is_deploying), ScalingCause::Submitted),
             (if gap.is_some() { from } else { 0 }, ScalingCause::Load),
         ]

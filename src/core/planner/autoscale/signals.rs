@@ -10,6 +10,7 @@ use crate::model::name::{AllocId, JobId};
 use crate::model::proxy::ServiceTraffic;
 use crate::model::time::Timestamp;
 use crate::model::topic::TopicRight;
+use crate::state::topics::{Subscription, Topic};
 use crate::state::{Job, State};
 
 /// With fewer responses in a report, a single one would decide the latency.
@@ -129,8 +130,12 @@ impl ScalingInputs {
     }
 }
 
-/// The messages that a service has to process; none without the topic or its grant.
-fn backlog(state: &State, id: &JobId, job: &Job) -> Option<u64> {
+/// The topic of `autoscale.backlog` and its subscriptions that count; none without it or its grant.
+fn subscriptions<'s>(
+    state: &'s State,
+    id: &JobId,
+    job: &Job,
+) -> Option<(&'s Topic, Vec<&'s Subscription>)> {
     let source = job.spec().autoscale.as_ref()?.backlog.as_ref()?;
     let topic = source.topic.id(&id.project);
     let topic = state.topics().authorize(&id.project, &topic, TopicRight::Subscribe).ok()?;
@@ -140,7 +145,22 @@ fn backlog(state: &State, id: &JobId, job: &Job) -> Option<u64> {
         // Not those of triggers.
         None => !one.id.name.contains('.'),
     });
-    let largest = own.map(|one| topic.backlog_of(one).saturating_sub(one.delayed())).max();
+    Some((&**topic, own.collect()))
+}
+
+/// A number that changes with each delivery to a service, and each acknowledgement.
+pub(super) fn message_activity(state: &State, id: &JobId, job: &Job) -> Option<u64> {
+    let (_, own) = subscriptions(state, id, job)?;
+    Some(
+        own.iter().fold(0, |sum: u64, one| sum.wrapping_add(one.delivered).wrapping_add(one.acked)),
+    )
+}
+
+/// The messages that a service has to process.
+fn backlog(state: &State, id: &JobId, job: &Job) -> Option<u64> {
+    let (topic, own) = subscriptions(state, id, job)?;
+    let largest =
+        own.into_iter().map(|one| topic.backlog_of(one).saturating_sub(one.delayed())).max();
     // It takes a replica to create the subscription.
     Some(largest.unwrap_or(topic.count().min(1)))
 }

@@ -7,14 +7,14 @@ use crate::model::measured::Measured;
 use crate::model::project::SettingsPatch;
 use crate::model::proxy::ServiceTraffic;
 use crate::model::quota::Measure;
-use crate::model::topic::{SubscriptionId, TopicId, TopicSpec};
+use crate::model::topic::{Message, Receipt, Settlement, SubscriptionId, TopicId, TopicSpec};
 use crate::state::Job;
 use crate::state::autoscale::{ScalingAction, ScalingChange};
 use crate::state::format::FORMAT;
 use crate::state::projects::ProjectChange;
 use crate::state::proxies::ProxyChange;
 use crate::state::runs::RunChange;
-use crate::state::topics::{PutMode, TopicChange};
+use crate::state::topics::{PutMode, TopicChange, TopicOp};
 
 const BY_CPU: &str = "autoscale: { min: 2, max: 12, cpu: 70% }";
 const EXPOSED: &str = "ports: { http: 80 }, expose: { http: { host: a.example } }";
@@ -92,6 +92,40 @@ impl Scenario {
 
     fn serving(&self) -> Vec<u32> {
         self.cluster.state.endpoints(&web(), self.job()).map(|alloc| alloc.index).collect()
+    }
+
+    /// A worker with `min: 0`, its topic and its subscription.
+    fn worker() -> Self {
+        let backlog = "backlog: { topic: a, per_replica: 1000 }";
+        let mut this = Self::new(&format!(
+            "autoscale: {{ min: 0, {backlog}, down: {{ stabilization: 30s }} }}"
+        ));
+        let topic = TopicId::new(&web().project, "a").unwrap();
+        let spec = TopicSpec::named("a").into();
+        let mode = PutMode::Create;
+        this.cluster.apply(TopicChange::Put { topic: topic.clone(), spec, mode }.into());
+        let subscription = SubscriptionId::new(&web().project, "work").unwrap();
+        let spec = Default::default();
+        let mode = PutMode::Create;
+        this.cluster.apply(TopicChange::Subscribe { topic, subscription, spec, mode }.into());
+        this
+    }
+
+    fn on_topic(&mut self, op: TopicOp) {
+        let groups = vec![(TopicId::new(&web().project, "a").unwrap(), vec![op])];
+        self.cluster.apply(TopicChange::Batch { by: web().project, groups }.into());
+    }
+
+    /// Publishes a message, which the worker takes at once.
+    fn deliver(&mut self) -> Receipt {
+        self.on_topic(TopicOp::Publish(Arc::new(Message {
+            body: "x".into(),
+            ..Message::default()
+        })));
+        self.on_topic(TopicOp::Pull { subscription: "work".into(), count: 1, max_bytes: None });
+        let id = TopicId::new(&web().project, "a").unwrap();
+        let topic = self.cluster.state.topics().get(&id).unwrap();
+        topic.receipts(topic.subscriptions().next().unwrap())[0]
     }
 
     fn traffic(&mut self, rate: f64, active: u32, latencies: &[(u64, u32)]) {
@@ -345,4 +379,53 @@ fn a_replica_beyond_the_number_stays_while_the_other_is_silent_also_through_a_cr
     s.cluster.suspect.clear();
     s.cluster.settle();
     assert_eq!((s.serving(), s.replica_count()), (vec![0], 1));
+}
+
+#[test]
+fn a_worker_that_keeps_up_is_not_idle() {
+    let mut s = Scenario::worker();
+    for _ in 0..40 {
+        let receipt = s.deliver();
+        s.on_topic(TopicOp::Settle("work".into(), receipt, Settlement::Ack));
+        assert_eq!(s.run(3, None), 1);
+    }
+    assert_eq!(s.run(40, None), 0);
+}
+
+#[test]
+fn a_worker_with_an_unacknowledged_message_keeps_its_replica() {
+    let mut s = Scenario::worker();
+    s.deliver();
+    let topics = vec![TopicId::new(&web().project, "a").unwrap()];
+    // In flight, and then past its `ack_wait`.
+    for _ in 0..4 {
+        assert_eq!(s.run(60, None), 1);
+        s.cluster.apply(TopicChange::Maintain { topics: topics.clone() }.into());
+    }
+}
+
+#[test]
+fn scaling_down_beside_a_replica_that_is_never_ready_fails_at_the_deadline_and_keeps_serving() {
+    let mut s = Scenario::new("replicas: 3, update: { deadline: 2m }");
+    s.run(60, None);
+    s.set_unready(0, 0.0);
+    s.run(1, None);
+    s.cluster.apply(Command::ScaleJob { job: web(), replicas: 1 });
+    for (seconds, status) in [(100, DeploymentStatus::Running), (100, DeploymentStatus::Failed)] {
+        for _ in 0..seconds {
+            s.cluster.now = s.cluster.now + Millis(1000);
+            s.cluster.step(
+                |one| if one.id.0 > 3 { AllocStatus::Starting } else { AllocStatus::Running },
+            );
+        }
+        let deployment = s.cluster.deployment("shop/web");
+        let report = progress::progress(&s.cluster.state, s.cluster.now, s.job(), &deployment);
+        assert_eq!((deployment.status, report.ready, s.serving()), (status, 0, vec![1]));
+    }
+    s.run(60, None);
+    let status = s.cluster.deployment("shop/web").status;
+    assert_eq!(
+        (status, s.serving(), s.replica_count()),
+        (DeploymentStatus::Successful, vec![0], 1)
+    );
 }

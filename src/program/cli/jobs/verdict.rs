@@ -53,7 +53,8 @@ pub(crate) fn evaluate(goal: &WaitTarget, status: &JobStatus, context: &Context)
         None => known.version == goal.version,
     });
     let given_up = deployment.filter(|known| known.status == DeploymentState::Failed);
-    let counted = goal.scaled && given_up.is_some_and(|known| known.reverted_by.is_none());
+    let counted = goal.scaled
+        && given_up.is_some_and(|known| known.reverted_by.is_none() && !is_stuck(known, status));
     if let Some(failed) = given_up
         && !counted
     {
@@ -100,6 +101,17 @@ pub(crate) fn evaluate(goal: &WaitTarget, status: &JobStatus, context: &Context)
         .map(|reason| format!("; {}", printable(&reason)))
         .unwrap_or_default();
     JobVerdict::Waiting(format!("{}{reason}", row.state))
+}
+
+/// Whether scaling down has timed out, and replicas beyond the number serve for those that stay.
+fn is_stuck(failed: &DeploymentRow, status: &JobStatus) -> bool {
+    let row = &status.row;
+    let ready = |one: &&AllocationRow| one.ready && one.state == AllocationState::Running;
+    let surplus = status.allocations.iter().filter(ready).filter(|one| one.index >= row.desired);
+    let surplus = surplus.count() as u32;
+    failed.reason_code.as_deref() == Some("no_progress")
+        && surplus > 0
+        && row.healthy + row.exited < row.desired + surplus
 }
 
 /// `ready` includes the replicas that have exited.
@@ -552,6 +564,21 @@ mod tests {
         assert_eq!(scaled(2, 0), JobVerdict::Up("up: 2 of 2 running".into()));
         assert!(matches!(scaled(1, 0), JobVerdict::Waiting(_)));
         assert!(matches!(scaled(1, 1), JobVerdict::Failed(_)));
+    }
+
+    #[test]
+    fn a_surplus_replica_does_not_make_scaling_down_a_success() {
+        let failed = deployment(json!({"status": "failed", "reason_code": "no_progress"}));
+        let more = json!({"desired": 1, "healthy": 1, "up_to_date": 0, "deployments": [failed]});
+        let mut status = status_with("service", "degraded", more);
+        let goal = WaitTarget { scaled: true, ..WaitTarget::new("web".parse().unwrap(), 2) };
+        let replica = &mut status.allocations[0];
+        replica.index = 1;
+        replica.ready = true;
+        replica.state = AllocationState::Running;
+        assert!(matches!(evaluate(&goal, &status, &Context::for_tests()), JobVerdict::Failed(_)));
+        status.row.healthy = 2;
+        assert!(matches!(evaluate(&goal, &status, &Context::for_tests()), JobVerdict::Up(_)));
     }
 
     #[test]
