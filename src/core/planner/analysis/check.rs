@@ -21,8 +21,8 @@ use crate::state::{Job, JobOutcome, State};
 /// How long a check waits after its end for a proxy, and for two samples of the canaries.
 const PROXY_GRACE_PERIOD: Millis = Millis::from_secs(30);
 const SAMPLE_GRACE_PERIOD: Millis = Millis::from_secs(60);
-/// A shorter check could end before proxies have reported a body as stalled.
-const STALL_DETECTION_TIME: Millis = Millis::from_secs(20);
+/// After this time, proxies have reported most of the bodies that hang as stalled.
+const STALL_DETECTION_TIME: Millis = Millis::from_secs(30);
 /// Without `checks.errors`, the error rate that fails a version all the same, in thousandths.
 const OUTAGE_MARGIN: u16 = 500;
 static NO_ATTEMPTS: [AttemptCounts; 2] =
@@ -151,11 +151,11 @@ impl RunningCheck<'_> {
     fn figures(&self) -> [VersionFigures; 2] {
         let restarts = restarts(self.state, self.job);
         let has_long_polls = statistics::are_usual(self.counts(), |waits| waits.overdue);
-        let has_streams = statistics::are_usual(self.counts(), |waits| waits.stalled);
+        let are_stalls_errors = statistics::are_stalls_errors(self.counts());
         std::array::from_fn(|version| {
             let counts = &self.counts()[version];
             let long_polls = if has_long_polls { counts.waits.overdue } else { 0 };
-            let stalled = if has_streams { 0 } else { counts.waits.stalled };
+            let stalled = if are_stalls_errors { counts.waits.stalled } else { 0 };
             VersionFigures {
                 requests: counts.total().saturating_sub(long_polls),
                 errors: counts.errors.saturating_sub(long_polls).saturating_add(stalled),

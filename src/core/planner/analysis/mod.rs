@@ -118,11 +118,12 @@ pub(super) fn step_wait(
         ));
     }
     let older_proxy = state.proxies().all().find(|proxy| {
-        proxy.state == NodeState::Ready
+        steps.is_checking()
+            && proxy.state == NodeState::Ready
             && proxy.capabilities.is_none()
             && state.job(id).is_some_and(|job| proxy.serves(job.spec()))
     });
-    if let Some(proxy) = older_proxy.filter(|_| steps.is_checking()) {
+    if let Some(proxy) = older_proxy {
         let name = &proxy.name;
         what.push_str(&format!(
             " (warning: proxy {name} may not report stalled responses; finish the upgrade)"

@@ -11,7 +11,9 @@ use crate::model::checks::{AttemptCounts, AttemptWaits};
 const EARLY_Z: f64 = 4.5;
 const FINAL_Z: f64 = 3.0;
 /// Up to this many, the waits of the new version are like those of the old one.
-const USUAL_Z: f64 = 2.0;
+const USUAL_Z: f64 = 2.5;
+/// So many stalls may be chance, for example downloads that were cancelled.
+const CHANCE_STALLS: u64 = 4;
 /// Requests that the new version needs for a pass, and the old one to be a baseline.
 const REQUESTS_MIN: f64 = 100.0;
 /// The share of requests above the percentile that is compared.
@@ -63,7 +65,16 @@ pub(super) fn are_usual(counts: &[AttemptCounts; 2], kind: fn(&AttemptWaits) -> 
     let [old, new] = counts
         .each_ref()
         .map(|one| Proportion { bad: kind(&one.waits) as f64, all: one.total() as f64 });
-    old.bad > 0.0 && (new.rate() <= old.rate() || !differs(old, new, USUAL_Z))
+    // A few requests of the old version are no evidence for many of the new one.
+    let has_baseline = old.bad > 0.0 && (old.all >= REQUESTS_MIN / 2.0 || new.all < REQUESTS_MIN);
+    has_baseline && (new.rate() <= old.rate() || !differs(old, new, USUAL_Z))
+}
+
+/// Whether the stalls of the new version are neither chance nor usual.
+pub(super) fn are_stalls_errors(counts: &[AttemptCounts; 2]) -> bool {
+    let new = &counts[1];
+    let by_chance = (new.total() / 2).clamp(1, CHANCE_STALLS);
+    new.waits.stalled > by_chance && !are_usual(counts, |waits| waits.stalled)
 }
 
 /// Whether the new error rate is at most `margin` above the old one.

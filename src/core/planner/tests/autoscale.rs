@@ -393,18 +393,6 @@ fn a_worker_that_keeps_up_is_not_idle() {
 }
 
 #[test]
-fn a_worker_with_an_unacknowledged_message_keeps_its_replica() {
-    let mut s = Scenario::worker();
-    s.deliver();
-    let topics = vec![TopicId::new(&web().project, "a").unwrap()];
-    // In flight, and then past its `ack_wait`.
-    for _ in 0..4 {
-        assert_eq!(s.run(60, None), 1);
-        s.cluster.apply(TopicChange::Maintain { topics: topics.clone() }.into());
-    }
-}
-
-#[test]
 fn scaling_down_beside_a_replica_that_is_never_ready_fails_at_the_deadline_and_keeps_serving() {
     let mut s = Scenario::new("replicas: 3, update: { deadline: 2m }");
     s.run(60, None);

@@ -333,6 +333,29 @@ fn stalls_fail_a_canary_unless_the_old_version_has_as_many() {
 }
 
 #[test]
+fn stalls_by_chance_stop_no_canary_and_few_old_requests_excuse_none() {
+    // Each version has these responses, and stalls among them.
+    for (errors, old, new, passes) in [
+        ("errors: 1%,", (250, 0), (250, 3), true),
+        ("errors: 1%,", (1000, 300), (1000, 345), true),
+        ("errors: 1%,", (5, 1), (300, 150), false),
+        ("", (60, 0), (1, 1), true),
+        ("", (8, 8), (8, 8), true),
+        ("", (60, 0), (3, 3), false),
+    ] {
+        let mut cluster = in_check(&format!("{errors} query: 'vector(1) > 0'"));
+        let versions = [old, new].map(|(count, stalled)| AttemptCounts {
+            waits: AttemptWaits { stalled, ..AttemptWaits::NONE },
+            ..successes(count)
+        });
+        let query = Some(Measured::Complete(vec![1.0]));
+        after(&mut cluster, 600, &CheckInputs { query, ..counted(versions) });
+        let second = cluster.state.deployment(DeploymentId(2)).unwrap();
+        assert_eq!(second.steps.as_ref().unwrap().done > 1, passes, "{old:?}, {new:?}");
+    }
+}
+
+#[test]
 fn a_short_check_waits_until_open_bodies_could_have_stalled() {
     let mut cluster = in_check("errors: 1%");
     let mut spec = web(2, "errors: 1%");
@@ -344,7 +367,7 @@ fn a_short_check_waits_until_open_bodies_could_have_stalled() {
     let inputs = counted([successes(1000), AttemptCounts { waits, ..successes(1000) }]);
     after(&mut cluster, 9, &inputs);
     assert_eq!(steps(&cluster).done, 1);
-    after(&mut cluster, 11, &inputs);
+    after(&mut cluster, 21, &inputs);
     assert!(steps(&cluster).awaits_operator());
 }
 

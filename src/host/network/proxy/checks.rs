@@ -187,7 +187,7 @@ impl AttemptGuard {
         let (counts, began) = self.0.take()?;
         let micros = u32::try_from(began.elapsed().as_micros()).unwrap_or(u32::MAX);
         counts.lock().close(began).record(micros);
-        Some(CountedSuccess { counts, micros, body: BodyKind::Stream, waiting_since: None })
+        Some(CountedSuccess { counts, micros, is_stream: true, waiting_since: None })
     }
 
     /// Counts a response by its status. Its body may still fail.
@@ -198,7 +198,7 @@ impl AttemptGuard {
             return None;
         }
         let mut counted = self.succeed()?;
-        counted.body = BodyKind::of(response.headers());
+        counted.is_stream = is_stream(response.headers());
         Some(counted)
     }
 
@@ -216,26 +216,11 @@ pub(super) fn is_grpc_error(headers: &HeaderMap) -> bool {
     status.is_some_and(|status| GRPC_SERVER_ERRORS.contains(&status))
 }
 
-/// What the headers of a response say about the end of its body.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum BodyKind {
-    Sized,
-    Stream,
-    Unknown,
-}
-
-impl BodyKind {
-    fn of(headers: &HeaderMap) -> Self {
-        let kind = headers.get(CONTENT_TYPE).and_then(|one| one.to_str().ok());
-        let kind = kind.unwrap_or_default().to_ascii_lowercase();
-        if headers.contains_key(CONTENT_LENGTH) {
-            Self::Sized
-        } else if STREAM_TYPES.iter().any(|start| kind.starts_with(start)) {
-            Self::Stream
-        } else {
-            Self::Unknown
-        }
-    }
+/// Whether headers announce a body that may pause for any time.
+fn is_stream(headers: &HeaderMap) -> bool {
+    let kind = headers.get(CONTENT_TYPE).and_then(|one| one.to_str().ok());
+    let kind = kind.unwrap_or_default().to_ascii_lowercase();
+    !headers.contains_key(CONTENT_LENGTH) && STREAM_TYPES.iter().any(|one| kind.starts_with(one))
 }
 
 /// A response that counts from its beginning, so that long streams count too.
@@ -243,14 +228,14 @@ impl BodyKind {
 pub(super) struct CountedSuccess {
     counts: SharedCounts,
     micros: u32,
-    body: BodyKind,
+    is_stream: bool,
     waiting_since: Option<Instant>,
 }
 
 impl CountedSuccess {
     /// Records whether the body waits for the replica. The time of a slow client is no wait.
     pub(super) fn set_waiting(&mut self, is_waiting: bool) {
-        if self.body == BodyKind::Stream || is_waiting == self.waiting_since.is_some() {
+        if self.is_stream || is_waiting == self.waiting_since.is_some() {
             return;
         }
         let mut counts = self.counts.lock();
@@ -273,11 +258,7 @@ impl Drop for CountedSuccess {
         let Some(since) = self.waiting_since else { return };
         let mut counts = self.counts.lock();
         counts.bodies.remove(since);
-        if self.body == BodyKind::Sized {
-            counts.ended.revoke(self.micros);
-        } else {
-            counts.ended.waits.stalled += 1;
-        }
+        counts.ended.waits.stalled += 1;
     }
 }
 
@@ -319,11 +300,11 @@ mod tests {
 
     #[test]
     fn a_body_is_stalled_only_while_it_waits_for_its_replica_and_is_no_stream() {
-        for (name, value, stalled, after_leaving) in [
-            ("content-type", "text/html", 1, (0, 1)),
-            ("content-length", "5", 1, (1, 0)),
-            ("content-type", "Text/Event-Stream; charset=utf-8", 0, (0, 0)),
-            ("content-type", "application/grpc+proto", 0, (0, 0)),
+        for (name, value, stalled) in [
+            ("content-type", "text/html", 1),
+            ("content-length", "5", 1),
+            ("content-type", "Text/Event-Stream; charset=utf-8", 0),
+            ("content-type", "application/grpc+proto", 0),
         ] {
             let recorder = CheckRecorder::default();
             let counts = SharedCounts::default();
@@ -341,7 +322,7 @@ mod tests {
             body.set_waiting(true);
             drop((slow, body));
             let last = seen(OVERDUE_AFTER);
-            assert_eq!((last.errors, last.waits.stalled), after_leaving, "{value}");
+            assert_eq!((last.errors, last.waits.stalled), (0, stalled), "{value}");
             assert_eq!((last.total(), last.waits.open_bodies), (2, 0), "{value}");
         }
     }

@@ -24,7 +24,7 @@ use crate::series::analysis::forecast::{Forecast, present};
 use crate::series::names::{JOB, JOB_DESIRED, PROXY_CONNECTIONS, PROXY_REQUESTS, UP};
 use crate::series::promql::{QueryResult, QuerySteps};
 use crate::series::{SeriesSelection, job_label};
-use crate::silent::{job_of, lost_reporters, recording_rules, selections_of};
+use crate::silent::{job_of, lost_reporters, selections_of};
 use crate::state::State;
 use crate::{MetricsQueryError, MetricsReader, MetricsStore};
 
@@ -297,10 +297,7 @@ async fn gap(
     if let Some(gap) = reader.take_gaps().pop() {
         return Ok(Some(gap));
     }
-    let mut selections = selections_of(expr, at);
-    for (.., rule) in recording_rules((state, Some(project)), expr, at, &reader.query_budget()) {
-        selections.extend(selections_of(&rule.expr, at));
-    }
+    let selections = selections_of(expr, at);
     if let Some((_, gap)) =
         lost_reporters(reader, (state, Some(project)), &selections).await?.pop_first()
     {
