@@ -1,20 +1,21 @@
 //! The application: all services of the merged files as jobs, and what they refer to in the files.
 
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::keys::{self, ServiceNotes, check};
 use super::links::{self, Links};
 use super::load::{normalize_path, texts};
 use super::merge::as_map;
-use super::send::DirectoryVolumes;
-use super::storage::is_repository;
+use super::send::{DirectoryVolumes, base_name};
+use super::storage::{is_repository, list_files};
 use super::{
     Application, Build, ComposeOptions, SecretValue, command, defaults, differences, extension,
     network, normalize_name, pasted, selection, service,
 };
 use crate::job;
 use crate::limits::JOB_FILE_DOCUMENTS_MAX;
+use crate::loader::FileListing;
 use crate::model::job::JobSpec;
 use crate::model::name::{JobName, ProjectName};
 use crate::model::secret::SecretName;
@@ -42,6 +43,9 @@ pub(super) struct ComposeModel<'w> {
     /// The absolute path of the first file's directory.
     pub(super) directory: String,
     home: String,
+    /// The files of variables that were filled in.
+    env_files: BTreeSet<String>,
+    secret_contents: OnceCell<BTreeSet<Vec<u8>>>,
     /// The values of the secrets that services have named so far.
     pub(super) secrets: RefCell<BTreeMap<SecretName, SecretValue>>,
     /// The builds of the services so far; none if nothing is to be built.
@@ -72,11 +76,40 @@ impl<'w> ComposeModel<'w> {
         external.map(|one| one.key.as_str()).collect()
     }
 
-    /// Whether an absolute path is the `file` of a secret.
-    pub(super) fn is_secret(&self, path: &str) -> bool {
-        let all = self.tree.get("secrets").map(Node::entries).unwrap_or_default();
-        let mut files = all.iter().filter_map(|one| one.value.get("file")).flat_map(texts);
-        files.any(|file| self.absolute(&file) == path)
+    /// The first of these files that has secrets. Contents are compared, so that no link hides one.
+    pub(super) fn first_secret<'f>(
+        &self,
+        files: &[(&'f str, Vec<u8>)],
+        report: &Diagnostics,
+    ) -> Option<&'f str> {
+        let secrets = self.secret_contents.get_or_init(|| self.read_secret_files(report));
+        let found =
+            files.iter().find(|(name, bytes)| base_name(name) == ".env" || secrets.contains(bytes));
+        found.map(|(name, _)| *name)
+    }
+
+    /// The contents of the files of secrets and variables, also of other profiles.
+    fn read_secret_files(&self, report: &Diagnostics) -> BTreeSet<Vec<u8>> {
+        let section = |name: &str| self.tree.get(name).map(Node::entries).unwrap_or_default();
+        let mut paths = self.env_files.clone();
+        for file in section("secrets").iter().filter_map(|one| one.value.get("file")) {
+            paths.extend(texts(file));
+        }
+        for files in section("services").iter().filter_map(|one| one.value.get("env_file")) {
+            let files = match &files.value {
+                Value::List(items) => items.as_slice(),
+                _ => std::slice::from_ref(files),
+            };
+            paths.extend(files.iter().flat_map(|file| texts(file.get("path").unwrap_or(file))));
+        }
+        let read = |path: &String| {
+            let path = self.absolute(path);
+            // A pipe can be read only once.
+            let FileListing::Files(files) = list_files(&path, report) else { return None };
+            files.first().filter(|(name, _)| name.is_empty())?;
+            report.loader.as_ref()?.bytes(&path).ok()?
+        };
+        paths.iter().filter_map(read).filter(|bytes| !bytes.trim_ascii().is_empty()).collect()
     }
 
     pub(super) fn service(&self, name: &str) -> Option<&'w Node> {
@@ -123,6 +156,7 @@ impl<'w> ComposeModel<'w> {
 pub(super) fn application(
     mut tree: Node,
     compose_project: String,
+    mut env_files: BTreeSet<String>,
     choice: &ComposeOptions,
     report: &mut Diagnostics,
 ) -> Option<Application> {
@@ -166,6 +200,8 @@ pub(super) fn application(
     };
     let networks = tree.get("networks").map(Node::entries).unwrap_or_default();
     let flags = extension::top_flags(&fields, &mut notes, report);
+    env_files.insert(".env".to_owned());
+    env_files.extend(choice.variables_file.clone());
     let mut model = ComposeModel {
         tree,
         compose_project,
@@ -179,6 +215,8 @@ pub(super) fn application(
         network_names: network::distinct_names(networks, all, &mut notes),
         directory,
         home,
+        env_files,
+        secret_contents: OnceCell::new(),
         secrets: RefCell::default(),
         builds: choice.build.then(RefCell::default),
         unbuilt: RefCell::default(),

@@ -48,6 +48,8 @@ pub(super) struct ComposeLoader<'r> {
     unset: BTreeSet<String>,
     /// The variables with a password's name that were used, with their values.
     pub(super) passwords: RefCell<BTreeSet<(String, String)>>,
+    /// The files of variables that entries of `include` have used.
+    pub(super) env_files: BTreeSet<String>,
 }
 
 impl<'r> ComposeLoader<'r> {
@@ -60,6 +62,7 @@ impl<'r> ComposeLoader<'r> {
             including: Vec::new(),
             extended: BTreeMap::new(),
             unset: BTreeSet::new(),
+            env_files: BTreeSet::new(),
             // Other lines of `.env` can have used them.
             passwords: RefCell::new(
                 dot_env.into_iter().filter(|(name, value)| is_password(name, value)).collect(),
@@ -300,6 +303,7 @@ impl<'r> ComposeLoader<'r> {
             }
             let Some(text) = self.text(item.at, "include", &path) else { continue };
             self.report.spend(item.at, "include", text.len())?;
+            self.env_files.insert(path.clone());
             let look_up = |name: &str| self.variable(name, scope);
             let mut unset = Vec::new();
             let parsed = parse(&text, Dialect::Compose, &look_up, &mut unset, &self.report.budget);

@@ -19,6 +19,7 @@ mod links;
 mod load;
 mod merge;
 mod network;
+mod options;
 pub mod pasted;
 mod ports;
 mod project;
@@ -37,6 +38,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub use build::Build;
 pub use files::{DEFAULT_NAMES, OVERRIDES, dot_env, is_compose};
+pub use options::ComposeOptions;
 pub use project::normalize_name;
 pub use secret_value::SecretValue;
 
@@ -55,28 +57,6 @@ pub struct ComposeFile {
     pub name: String,
     /// Its text.
     pub text: String,
-}
-
-/// The user's options for reading the files.
-#[derive(Debug, Clone, Default)]
-pub struct ComposeOptions {
-    /// The project [default: as Compose names it].
-    pub project: Option<ProjectName>,
-    /// The active profiles; `*` is all.
-    pub profiles: Vec<String>,
-    /// The services to run, with those that they depend on [default: all].
-    pub only: Vec<String>,
-    /// Whether images are built.
-    pub build: bool,
-    /// Whether networks span hosts, also without `x-orch: { spread: true }`.
-    pub spread: bool,
-    /// Whether relative paths become files and volumes [default: as `x-orch.files` says].
-    pub send_files: Option<bool>,
-    /// With `project`: the application keeps its own name, and begins those of its jobs, volumes and
-    /// networks with it.
-    pub separate: bool,
-    /// Variables that take precedence over the `.env` beside the first file.
-    pub variables: BTreeMap<String, String>,
 }
 
 /// The jobs of all services.
@@ -131,8 +111,9 @@ pub fn read(
     }
     let mut loader = load::ComposeLoader::new(&mut report, dot_env);
     let tree = loader.load(given);
-    let load::ComposeLoader { files, passwords, .. } = loader;
-    let found = tree.and_then(|tree| application::application(tree, named, choice, &mut report));
+    let load::ComposeLoader { files, passwords, env_files, .. } = loader;
+    let found =
+        tree.and_then(|tree| application::application(tree, named, env_files, choice, &mut report));
     found.iter().for_each(|found| visible_passwords::warn(found, &passwords.borrow(), &report));
     for (i, file) in (0..).zip(&files) {
         report.explain_spaces(i, &file.text);

@@ -122,7 +122,7 @@ impl DirectoryVolumes {
     }
 }
 
-fn base_name(path: &str) -> &str {
+pub(super) fn base_name(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or_default()
 }
 
@@ -201,22 +201,18 @@ impl LocalMount<'_> {
             files.retain(|(name, _)| base_name(name) != ".git");
             notes.add("", format!("{path} is sent without .git"));
         }
-        // The files of a source are no secret from the job's readers.
-        if is_directory
-            && !is_repository(report)
-            && let Some((name, _)) = files.iter().find(|(name, _)| {
-                base_name(name) == ".env" || service.model.is_secret(&format!("{absolute}/{name}"))
-            })
-        {
-            let message = format!(
-                "{path} can't be sent, since the job would store the secrets in {name} unencrypted; \
-                 mount only the files and directories that the service needs"
-            );
-            item.invalid(report, message);
-            return Vec::new();
-        }
-        if let Err(why) = add_files(&files, &absolute, &target, false, item, config, report) {
-            item.invalid(report, format!("{path} can't be sent: {why}"));
+        match add_files(&files, &absolute, &target, false, item, config, report) {
+            Ok(read) if is_directory => {
+                if let Some(name) = service.model.first_secret(&read, report) {
+                    let message = format!(
+                        "{path} can't be sent, since the job would store the secrets in {name} \
+                         unencrypted; mount only the files and directories that the service needs"
+                    );
+                    item.invalid(report, message);
+                }
+            }
+            Ok(_) => {}
+            Err(why) => item.invalid(report, format!("{path} can't be sent: {why}")),
         }
         notes.add_mount(path, "sent with the job");
         if !is_directory {

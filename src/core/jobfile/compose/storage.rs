@@ -148,7 +148,12 @@ pub(super) fn volumes(
                     FileListing::Unreadable(why) => Err(why),
                 };
                 let added = files.and_then(|files| {
-                    add_files(&files, &absolute, &target, false, &item, config, report)?;
+                    let read = add_files(&files, &absolute, &target, false, &item, config, report)?;
+                    if let Some(name) = model.first_secret(&read, report)
+                        && !name.is_empty()
+                    {
+                        notes.add("", format!("{path} is stored with the secrets in {name}"));
+                    }
                     Ok(files.iter().all(|(name, _)| !name.is_empty()))
                 });
                 match added {
@@ -201,20 +206,21 @@ pub(super) fn list_files(path: &str, report: &Diagnostics) -> FileListing {
 }
 
 /// Adds listed files at or below `path` to `config`. The mode shows servers whether the mount
-/// `is_writable`; the container can't write to any.
-pub(super) fn add_files(
-    files: &[(String, bool)],
+/// `is_writable`; the container can't write to any. Returns their names and contents.
+pub(super) fn add_files<'f>(
+    files: &'f [(String, bool)],
     path: &str,
     target: &str,
     is_writable: bool,
     item: &Item<'_>,
     config: &mut MapBuilder,
     report: &mut Diagnostics,
-) -> Result<(), String> {
+) -> Result<Vec<(&'f str, Vec<u8>)>, String> {
     let max = crate::limits::TASK_OPTION_ITEMS_MAX;
     if config.len() + files.len() > max {
         return Err(format!("a service gets at most {max} files; put them into the image"));
     }
+    let mut read = Vec::new();
     for (name, is_executable) in files {
         let below = |top: &str| normalize_path(&format!("{top}/{name}"));
         if name.ends_with('/') {
@@ -229,6 +235,7 @@ pub(super) fn add_files(
         if report.spend(item.at(), &item.path, bytes.len()).is_none() {
             break;
         }
+        read.push((name.as_str(), bytes.clone()));
         let mut file = MapBuilder::at(item.at());
         write(&mut file, "content", item.at(), bytes);
         match (is_writable, *is_executable) {
@@ -239,7 +246,7 @@ pub(super) fn add_files(
         }
         config.put(&below(target), file.node());
     }
-    Ok(())
+    Ok(read)
 }
 
 /// The absolute path of a mount.

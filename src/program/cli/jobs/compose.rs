@@ -104,6 +104,9 @@ pub(crate) fn application(
         spread: flags.spread,
         send_files: if flags.names_only { Some(false) } else { flags.send_files.then_some(true) },
         variables: discovered.map(|found| found.variables.clone()).unwrap_or_default(),
+        variables_file: discovered
+            .and_then(|_| std::path::absolute(".env").ok())
+            .map(|path| path.display().to_string()),
     };
     let found =
         read(files, Box::new(LocalFiles { directory }), &choice).map_err(|why| to_failure(&why))?;

@@ -230,3 +230,14 @@ fn writable_directories_become_volumes_if_files_are_sent() {
     let with_rows = [&files[..], &[("prod/data/rows", "1")]].concat();
     refused(&with_rows, "prod/compose.yaml:4", "is writable and has files");
 }
+
+#[test]
+fn secrets_in_a_mounted_directory_are_refused_or_named() {
+    let text = format!("{SERVICE}    volumes: ['./site:/s:ro']\n");
+    let sends = format!("{text}x-orch: {{ files: send }}\n");
+    let others = [("prod/.env", "A=1"), ("prod/site/copy", "A=1")];
+    let files = [("prod/compose.yaml", sends.as_str()), others[0], others[1]];
+    refused(&files, "prod/compose.yaml:4", "the secrets in copy");
+    let found = read_prod(&[("prod/compose.yaml", text.as_str()), others[0], others[1]]).unwrap();
+    assert!(found.warnings.concat().contains("the secrets in copy"), "{:?}", found.warnings);
+}

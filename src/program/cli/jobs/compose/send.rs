@@ -108,6 +108,52 @@ pub(super) async fn is_later_server(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::jobfile::compose::{ComposeFile, ComposeOptions, read};
+    use crate::jobs::job_file::LocalFiles;
+
+    #[test]
+    fn no_link_takes_secrets_into_a_sent_directory() {
+        for (link, keys, top_keys) in [
+            ("key", "", "secrets: { s: { file: key } }"),
+            (".env", "", ""),
+            ("vars", "env_file: vars", ""),
+            ("vars", "env_file: [{ path: ./vars }]", ""),
+            ("vars", "", "include: [{ path: part.yaml, env_file: vars }]"),
+        ] {
+            for is_hard in [false, true] {
+                let top = tempfile::tempdir().unwrap();
+                let directory = top.path().to_owned();
+                let inner = directory.join("site/inner");
+                std::fs::create_dir(directory.join("site")).unwrap();
+                std::fs::write(directory.join("part.yaml"), "services: { b: { image: x } }")
+                    .unwrap();
+                std::fs::write(&inner, "A=1").unwrap();
+                if is_hard {
+                    std::fs::hard_link(&inner, directory.join(link)).unwrap();
+                } else {
+                    std::os::unix::fs::symlink(&inner, directory.join(link)).unwrap();
+                }
+                let text = format!(
+                    "name: shop\n{top_keys}\nservices:\n  a:\n    image: x\n    {keys}\n    \
+                     volumes: ['./site:/s:ro']\n"
+                );
+                let options =
+                    ComposeOptions { send_files: Some(true), ..ComposeOptions::default() };
+                let send = || {
+                    let file = ComposeFile { name: "compose.yaml".to_owned(), text: text.clone() };
+                    read(
+                        vec![file],
+                        Box::new(LocalFiles { directory: directory.clone() }),
+                        &options,
+                    )
+                };
+                let problems = send().unwrap_err().problems;
+                assert!(problems[0].to_string().contains("the secrets in inner"), "{problems:?}");
+                std::fs::write(&inner, "\n").unwrap();
+                send().unwrap();
+            }
+        }
+    }
 
     #[test]
     fn files_are_listed_without_leaving_their_directory() {
