@@ -321,6 +321,13 @@ impl State {
             None => spec.clone(),
         };
         self.adapt_working_dirs(alloc, &mut spec);
+        // Agents up to 0.4.0 don't know `is_file`, and would create a directory.
+        let mut mounts = spec.tasks.iter().flat_map(|task| task.options.mounts.values());
+        if mounts.any(|how| how.is_file && how.create.is_some()) {
+            let tasks = Arc::make_mut(&mut spec).tasks.iter_mut();
+            let mounts = tasks.flat_map(|task| task.options.mounts.values_mut());
+            mounts.filter(|how| how.is_file).for_each(|how| how.create = None);
+        }
         let mut owners = self.labelled_names(&spec);
         for grant in alloc.grant.volumes.iter().filter(|grant| grant.number > 0) {
             Arc::make_mut(&mut spec).tasks.iter_mut().for_each(|task| alloc.name_copies(task));

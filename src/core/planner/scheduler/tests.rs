@@ -9,7 +9,7 @@ use super::*;
 use crate::model::allocation::{AllocReport, AllocStatus, Allocation, Desired, Health, StopReason};
 use crate::model::job::{JobKind, JobSpec, TaskRuntime, TaskSpec, VolumeMount, VolumeSource};
 use crate::model::name::{AllocId, JobId, NodeName};
-use crate::model::node::{Node, NodeState};
+use crate::model::node::{Node, NodeSpec, NodeState};
 use crate::model::resources::{ResourceRequest, Resources};
 use crate::model::time::{Millis, Timestamp};
 use crate::state::{AllocMove, Command, Placements, Reply, Stamp, State};
@@ -193,6 +193,31 @@ pub(super) fn with_data(mut spec: JobSpec) -> JobSpec {
 pub(super) fn spread(mut spec: JobSpec) -> JobSpec {
     spec.placement.spread = vec!["attr.zone".parse().unwrap()];
     spec
+}
+
+#[test]
+fn an_older_agent_gets_a_file_in_a_form_that_creates_no_directory() {
+    let mut world = World::new(&[]);
+    world.apply(Command::RaiseFormat { format: 5 });
+    let mut node = Node::example("n0").spec;
+    node.version = "0.4.0".into();
+    node.attributes.insert(NodeSpec::OPTIONS.into(), "yes".into());
+    world.apply(Command::RegisterNode { spec: node });
+    let mut spec = with_data(service("web", 1, 100, 50));
+    spec.tasks[0].volumes.clear();
+    for (target, is_file) in [("/directory", false), ("/file", true)] {
+        let source = VolumeSource::Path(format!("/srv{target}"));
+        let task = &mut spec.tasks[0];
+        task.volumes.push(VolumeMount { source, target: target.into(), read_only: true });
+        let how = task.options.mounts.entry(target.into()).or_default();
+        how.create = Some("/".into());
+        how.is_file = is_file;
+    }
+    world.submit(&spec);
+    let node = world.place("web", 0, None).unwrap();
+    let sent = world.state.assignments(&node).remove(0).spec;
+    let created = sent.tasks[0].options.mounts.values().map(|how| how.create.is_some());
+    assert_eq!(Vec::from_iter(created), [true, false]);
 }
 
 #[test]

@@ -37,6 +37,7 @@ use crate::output::format::{count, printable};
 use crate::output::{note, warn};
 use crate::target::ProjectFlag;
 use crate::view::job::JobChanged;
+use crate::view::plan::JobPlan;
 use crate::view::problem::FieldProblem;
 use crate::view::query::{ReadSpec, StopJob};
 use crate::view::value_change::ValueDeployment;
@@ -251,6 +252,19 @@ pub(super) async fn stop(id: &JobId, context: &Context) -> Result<(), Failure> {
     let query = StopJob { project: Some(id.project.to_string()), purge: false };
     let call = ApiCall::new(Method::DELETE, ["jobs", id.name.as_str()]).query(&query);
     context.client.json::<JobChanged>(call).await.map(drop)
+}
+
+fn plan_of<'p>(plans: &'p [JobPlan], id: &JobId) -> Option<&'p JobPlan> {
+    plans.iter().find(|plan| plan.project == id.project.as_str() && plan.job == id.name.as_str())
+}
+
+/// Whether the planned version keeps the running replicas, and so their images.
+fn keeps_replicas(plan: &JobPlan) -> bool {
+    plan.action == "none" || (plan.action == "update" && plan.in_place)
+}
+
+fn starts_nothing(plan: &JobPlan) -> bool {
+    keeps_replicas(plan) && plan.placements.is_empty() && plan.unplaced.is_none()
 }
 
 /// The job file of a job's current version.

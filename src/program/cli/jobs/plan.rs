@@ -78,7 +78,7 @@ pub(crate) async fn run(args: PlanArgs, context: &Context) -> Outcome {
             removes = orphans(application, &files, true, context).await?;
         }
     }
-    guard_files(&mut files, application.as_ref(), context).await?;
+    guard_files(&mut files, application.as_ref(), &args.project, context).await?;
     let submission = Submission {
         files: &files,
         project: &args.project,

@@ -63,21 +63,26 @@ fn translate(file: ReleaseFile) -> Result<Option<Application>, Problem> {
     Ok(None)
 }
 
-/// Keeps the host paths that `orch run` has found to be files from becoming directories. Their
-/// `create_host_path` is the path itself.
+/// Keeps the host paths that `orch run` has found to be files from becoming directories. They have
+/// `bind.file`, or the path itself as `create_host_path`.
 fn keep_guards(job: &mut JobSpec, stored: &JobSpec) {
-    let is_guarded = |path: &String| {
-        let mut all = stored.tasks.iter().flat_map(|task| task.options.mounts.values());
-        all.any(|how| how.create.as_ref() == Some(path))
+    let stored_options = |source: &VolumeSource| {
+        stored.tasks.iter().find_map(|task| {
+            let mount = task.volumes.iter().find(|mount| mount.source == *source)?;
+            task.options.mounts.get(&mount.target)
+        })
     };
     for task in &mut job.tasks {
         for mount in &task.volumes {
             if let VolumeSource::Path(path) = &mount.source
-                && is_guarded(path)
+                && let Some(old) = stored_options(&mount.source)
                 && let Some(how) = task.options.mounts.get_mut(&mount.target)
                 && how.create.is_some()
             {
-                how.create = Some(path.clone());
+                how.is_file |= old.is_file;
+                if old.create.as_ref() == Some(path) {
+                    how.create = Some(path.clone());
+                }
             }
         }
     }
@@ -135,6 +140,7 @@ mod tests {
         let mut job = pasted::read(file, None).unwrap().jobs.remove(0);
         let mut stored = job.clone();
         stored.tasks[0].options.mounts.get_mut("/1").unwrap().create = Some("/a.conf".to_owned());
+        stored.tasks[0].options.mounts.get_mut("/2").unwrap().is_file = true;
         assert_ne!(job, stored);
         keep_guards(&mut job, &stored);
         assert_eq!(job, stored);

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::build::docker;
+use super::{keeps_replicas, plan_of};
 use crate::context::Context;
 use crate::failure::Failure;
 use crate::jobs::job_file::JobFile;
@@ -76,13 +77,13 @@ pub(super) async fn check_builds(
     let plans = submission.plan(context).await?.jobs;
     let mut unblocked = None;
     for image in &mut built {
-        let Some(plan) = image.plan_in(&plans) else { continue };
+        let Some(plan) = plan_of(&plans, &image.job) else { continue };
         let mut checked = image.check_nodes(plan);
         if checked.is_ok() && !image.is_on_nodes {
             if unblocked.is_none() {
                 unblocked = Some(plan_without_dependencies(submission, context).await);
             }
-            if let Some(later) = image.plan_in(unblocked.as_deref().unwrap_or_default()) {
+            if let Some(later) = plan_of(unblocked.as_deref().unwrap_or_default(), &image.job) {
                 checked = image.check_nodes(later);
             }
         }
@@ -91,7 +92,7 @@ pub(super) async fn check_builds(
                 Some(hash) if !image.is_known_as(hash) => {
                     Err(unconfirmed("the job would run", hash))
                 }
-                None if keeps_pins(plan) => {
+                None if keeps_replicas(plan) => {
                     image.check_pins(&fetch(&image.job, context).await?.images).map(drop)
                 }
                 _ => Ok(()),
@@ -114,11 +115,6 @@ async fn plan_without_dependencies(submission: Submission<'_>, context: &Context
     let files = &[merged(files)];
     let trial = Submission { files, atomic: false, if_version: None, ..submission };
     trial.plan(context).await.map(|plan| plan.jobs).unwrap_or_default()
-}
-
-/// Whether the planned version has the pins of the running one.
-fn keeps_pins(plan: &JobPlan) -> bool {
-    plan.action == "none" || (plan.action == "update" && plan.in_place)
 }
 
 impl BuiltImages {
@@ -172,11 +168,6 @@ impl BuiltImage {
 
     fn is_known_as(&self, hash: &str) -> bool {
         self.hashes.contains(short(hash))
-    }
-
-    fn plan_in<'p>(&self, plans: &'p [JobPlan]) -> Option<&'p JobPlan> {
-        let JobId { project, name } = &self.job;
-        plans.iter().find(|plan| plan.project == project.as_str() && plan.job == name.as_str())
     }
 
     /// Compares the images that a plan lists, and records their IDs.
@@ -290,8 +281,8 @@ mod tests {
         // A changed task resolves its name again, also if the server has asked no node.
         let update = change("secrets", "a");
         assert_eq!(image.change_in(&update), None);
-        assert!(!keeps_pins(&update));
-        assert!(keeps_pins(&JobPlan { in_place: true, ..update }));
+        assert!(!keeps_replicas(&update));
+        assert!(keeps_replicas(&JobPlan { in_place: true, ..update }));
         assert!(image.check_pins(&pins("sha256:bb")).is_err());
         assert_eq!(image.check_pins(&pins("sha256:aa")), Ok(true));
         assert_eq!(image.check_pins(&[]), Ok(false));

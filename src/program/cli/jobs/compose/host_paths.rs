@@ -1,9 +1,10 @@
 //! The host paths of a Compose application, which are those of the node.
 //!
-//! A file of this machine must not be a directory there, so its mount is guarded. `bind.file` does
-//! that for agents later than 0.4.0, and restarts nothing. For older ones, the `create_host_path` of
-//! a new mount is the path itself, so that they create nothing. Unlike a mount without that key, a
-//! writable one still keeps its replica on its node.
+//! A file of this machine must not be a directory there, so its mount is guarded. From format 5 on,
+//! `bind.file` does that, and restarts nothing. In any format, the `create_host_path` of a mount can
+//! be the path itself, so that nothing is created; that restarts the job, and so waits for a version
+//! that starts a replica. Unlike a mount without that key, a writable one still keeps its replica on
+//! its node.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -11,18 +12,23 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::send::is_later_server;
-use super::spec_of;
+use super::{plan_of, spec_of, starts_nothing};
 use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::Failure;
 use crate::jobfile::compose::Application;
 use crate::jobfile::writer::with_secrets;
 use crate::jobs::job_file::JobFile;
+use crate::jobs::release::submit::{PushedDigests, Submission};
 use crate::model::job::{JobSpec, VolumeSource};
 use crate::model::name::JobId;
 use crate::observe::cp::is_directory;
 use crate::observe::status::exists;
+use crate::output::format::printable;
+use crate::output::warn;
+use crate::target::ProjectFlag;
 use crate::view::allocation::{AllocationRow, AllocationState};
+use crate::view::plan::JobPlan;
 use crate::view::query::ListAllocations;
 
 /// How the mount of a file is guarded.
@@ -36,18 +42,26 @@ struct FileGuard {
 /// By job and host path.
 type FileGuards = BTreeMap<(JobId, String), FileGuard>;
 
-/// The host paths that a node would create, and that are no directory on this machine.
-fn candidates(job: &JobSpec) -> Vec<&str> {
+/// A file of this machine that a job mounts from its node.
+pub(crate) struct FileMount {
+    job: JobId,
+    path: String,
+    target: String,
+}
+
+/// The host paths that a node would create, and that are no directory on this machine, with their
+/// targets.
+fn candidates(job: &JobSpec) -> Vec<(&str, &str)> {
     let mut paths = Vec::new();
     for task in &job.tasks {
-        for mount in task.volumes.iter().filter(|mount| !mount.is_time_zone()) {
+        for mount in task.volumes.iter().filter(|mount| !mount.is_public()) {
             let how = task.options.mounts.get(&mount.target);
             if let VolumeSource::Path(path) = &mount.source
                 && let Some(below) = how.and_then(|how| how.create.as_deref())
                 && Path::new(path).starts_with(below)
                 && !Path::new(path).is_dir()
             {
-                paths.push(path.as_str());
+                paths.push((path.as_str(), mount.target.as_str()));
             }
         }
     }
@@ -91,7 +105,7 @@ fn stored_mount<'s>(spec: &'s Value, path: &str) -> Option<&'s Value> {
 pub(crate) fn guard_new_files(files: &mut [JobFile], application: Option<&Application>) {
     let mut guards = FileGuards::new();
     for job in application.iter().flat_map(|application| &application.jobs) {
-        for path in candidates(job).into_iter().filter(|path| Path::new(path).exists()) {
+        for (path, _) in candidates(job).into_iter().filter(|(path, _)| Path::new(path).exists()) {
             let guard = FileGuard { is_file: false, creates_nothing: true };
             guards.insert((job.id(), path.to_owned()), guard);
         }
@@ -99,14 +113,18 @@ pub(crate) fn guard_new_files(files: &mut [JobFile], application: Option<&Applic
     add_guards(files, &guards);
 }
 
-/// Guards the files without a restart. A stored job keeps its guards on a machine that lacks a file.
+/// Guards the files. A stored job keeps its guards on a machine that lacks a file. Returns the mounts
+/// that an agent may not check.
 pub(crate) async fn guard_files(
     files: &mut [JobFile],
     application: Option<&Application>,
+    project: &ProjectFlag,
     context: &Context,
-) -> Result<(), Failure> {
-    let Some(application) = application else { return Ok(()) };
+) -> Result<Vec<FileMount>, Failure> {
+    let Some(application) = application else { return Ok(Vec::new()) };
     let mut guards = FileGuards::new();
+    let mut unchecked = Vec::new();
+    let mut unguarded = Vec::new();
     for job in &application.jobs {
         let paths = candidates(job);
         if paths.is_empty() {
@@ -115,7 +133,7 @@ pub(crate) async fn guard_files(
         let id = job.id();
         let stored =
             if exists(&id, context).await? { spec_of(&id, context).await? } else { Value::Null };
-        for path in paths {
+        for (path, target) in paths {
             let mount = stored_mount(&stored, path);
             let was_file = mount.is_some_and(|mount| mount["bind"]["file"] == true);
             let created_nothing =
@@ -123,10 +141,21 @@ pub(crate) async fn guard_files(
             if !was_file && !created_nothing && !Path::new(path).exists() {
                 continue;
             }
-            if !was_file && let Some(target) = mount.and_then(|mount| mount["target"].as_str()) {
-                check_replicas(&id, path, target, context).await?;
-            }
+            let file = |target: &str| FileMount {
+                job: id.clone(),
+                path: path.to_owned(),
+                target: target.to_owned(),
+            };
             let creates_nothing = created_nothing || mount.is_none();
+            if !was_file {
+                if let Some(old) = mount.and_then(|mount| mount["target"].as_str()) {
+                    file(old).check_replicas("nothing was changed", context).await?;
+                }
+                unchecked.push(file(target));
+                if !creates_nothing {
+                    unguarded.push((id.clone(), path.to_owned()));
+                }
+            }
             let guard = FileGuard { is_file: true, creates_nothing };
             guards.insert((id.clone(), path.to_owned()), guard);
         }
@@ -135,47 +164,127 @@ pub(crate) async fn guard_files(
         guards.values_mut().for_each(|guard| guard.is_file = false);
     }
     add_guards(files, &guards);
+    if !unguarded.is_empty() {
+        guard_stored_mounts(files, unguarded, project, context).await?;
+    }
+    Ok(unchecked)
+}
+
+/// Guards the mounts of stored jobs in a cluster that drops `bind.file`.
+async fn guard_stored_mounts(
+    files: &mut [JobFile],
+    mounts: Vec<(JobId, String)>,
+    project: &ProjectFlag,
+    context: &Context,
+) -> Result<(), Failure> {
+    let submission = Submission {
+        files: &*files,
+        project,
+        removes: &[],
+        atomic: false,
+        pull: false,
+        if_version: None,
+        pushed: &PushedDigests::new(),
+    };
+    let plans = match submission.plan(context).await {
+        Ok(plan) => plan.jobs,
+        Err(failure) if failure.retryable => return Err(failure),
+        // A push may yet make the jobs acceptable.
+        Err(_) => Vec::new(),
+    };
+    let mut guards = FileGuards::new();
+    for (id, path) in mounts {
+        match plan_of(&plans, &id) {
+            Some(plan) if adds_file_key(plan) => {}
+            Some(plan) if starts_nothing(plan) => warn(&printable(&format!(
+                "job {id}: {path} is a file here, but a node that lacks it would create a directory; \
+                 to prevent that, upgrade all servers and run the file again, or run it after: orch \
+                 stop {id}"
+            ))),
+            _ => {
+                guards.insert((id, path), FileGuard { is_file: false, creates_nothing: true });
+            }
+        }
+    }
+    add_guards(files, &guards);
     Ok(())
 }
 
-/// Refuses a job whose running replicas have a directory in place of a file. Where that can't be
-/// seen, the agent refuses their next start.
-async fn check_replicas(
-    id: &JobId,
-    path: &str,
-    target: &str,
-    context: &Context,
-) -> Result<(), Failure> {
-    let query = ListAllocations {
-        project: Some(id.project.to_string()),
-        job: Some(id.name.to_string()),
-        consistency: context.consistency,
-        ..ListAllocations::default()
-    };
-    let mut rows: Vec<AllocationRow> =
-        context.client.list(ApiCall::get(["allocations"]).query(&query)).await?;
-    rows.retain(|row| row.state == AllocationState::Running);
-    rows.sort_by(|one, other| one.node.cmp(&other.node));
-    rows.dedup_by(|one, other| one.node == other.node);
-    for row in rows {
-        let Some((alloc, node)) = row.id.zip(row.node) else { continue };
-        if is_directory(alloc, target, context).await {
-            return Err(Failure::failed(format!(
-                "{path} is a file here, but job {id} has a directory for it on {node}; replace that \
-                 by the file and run: orch restart {id}, or for a relative path, add --send-files; \
-                 nothing was changed"
-            )));
+fn adds_file_key(plan: &JobPlan) -> bool {
+    let lists = plan.changes.iter().filter_map(|change| change.after.as_ref()?.as_array());
+    lists.flatten().any(|mount| mount["bind"]["file"] == true)
+}
+
+impl FileMount {
+    /// Fails if running replicas have a directory in place of the file. Where that can't be seen, the
+    /// agent refuses their next start.
+    pub(crate) async fn check_replicas(
+        &self,
+        result: &str,
+        context: &Context,
+    ) -> Result<(), Failure> {
+        let Self { job: id, path, target } = self;
+        let query = ListAllocations {
+            project: Some(id.project.to_string()),
+            job: Some(id.name.to_string()),
+            consistency: context.consistency,
+            ..ListAllocations::default()
+        };
+        let mut rows: Vec<AllocationRow> =
+            context.client.list(ApiCall::get(["allocations"]).query(&query)).await?;
+        rows.retain(|row| row.state == AllocationState::Running);
+        rows.sort_by(|one, other| one.node.cmp(&other.node));
+        rows.dedup_by(|one, other| one.node == other.node);
+        for row in rows {
+            let Some((alloc, node)) = row.id.zip(row.node) else { continue };
+            if is_directory(alloc, target, context).await {
+                return Err(Failure::failed(format!(
+                    "{path} is a file here, but job {id} has a directory for it on {node}; replace \
+                     that by the file and run: orch restart {id}, or for a relative path, add \
+                     --send-files; {result}"
+                )));
+            }
         }
+        Ok(())
     }
-    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
     use crate::jobfile::compose::{ComposeFile, ComposeOptions, read};
     use crate::jobfile::{self, Format};
     use crate::jobs::job_file::LocalFiles;
+
+    #[test]
+    fn a_plan_shows_whether_a_stored_mount_can_stay_as_it_is() {
+        let plan = |keys: Value| {
+            let mut plan = json!({
+                "project": "shop", "job": "a", "type": "service", "action": "none", "version_now": 1,
+                "version_then": 1, "in_place": false, "changes": [], "placements": [], "stops": [],
+                "warnings": [],
+            });
+            plan.as_object_mut().unwrap().extend(keys.as_object().unwrap().clone());
+            serde_json::from_value::<JobPlan>(plan).unwrap()
+        };
+        let placements = json!([{ "job": "a", "index": 1, "node": "n2", "ports": {} }]);
+        for (keys, expected) in [
+            (json!({}), true),
+            (json!({ "action": "update", "in_place": true }), true),
+            (json!({ "action": "update", "in_place": true, "placements": placements }), false),
+            (json!({ "action": "update" }), false),
+            (json!({ "action": "start" }), false),
+        ] {
+            assert_eq!(starts_nothing(&plan(keys.clone())), expected, "{keys}");
+        }
+        for is_file in [false, true] {
+            let after = json!(["data:/d", { "source": "/a", "bind": { "file": is_file } }]);
+            let changed = plan(json!({ "changes": [{ "field": "volumes", "after": after }] }));
+            assert_eq!(adds_file_key(&changed), is_file);
+        }
+    }
 
     #[test]
     fn only_files_of_this_machine_are_guarded() {
