@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::fleet::Fleet;
 use super::node_table::{NodeIndex, NodeTable};
-use super::refusal::{static_job_refusal, usage_refusal};
+use super::refusal::{home_refusals, static_job_refusal, usage_refusal};
 use super::spread::ReplicaSpread;
 use super::view::stopping_allocs;
 use super::{NodeRefusal, NodeRefusals, PlacementRequest, PreparedNodes, refusal_when_empty};
@@ -127,8 +127,7 @@ pub fn explain_replica(
         }
         let never =
             state.node(home).is_some_and(|node| refusal_when_empty(state, spec, node).is_some());
-        let why = why.flatten().map(Box::new);
-        let refusals = NodeRefusals::only(NodeRefusal::Data { node: home.clone(), why });
+        let refusals = home_refusals(state, spec, home, why.flatten());
         return PlacementExplanation { fits: Vec::new(), refusals, never };
     }
     let mut explanation = PlacementExplanation { never: true, ..PlacementExplanation::default() };

@@ -289,10 +289,7 @@ impl<'s> Fleet<'s> {
         if let Some(node) = request.node {
             refusals = why(node).map_or(refusals, NodeRefusals::only);
         } else if let Some(home) = request.home(self.state) {
-            refusals = NodeRefusals::only(NodeRefusal::Data {
-                node: home.clone(),
-                why: why(home).map(Box::new),
-            });
+            refusals = refusal::home_refusals(self.state, request.spec, home, why(home));
         } else {
             refusals.add_all(job.suitable.iter().filter_map(|at| self.refusal(&job, request, at)));
         }

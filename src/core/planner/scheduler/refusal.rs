@@ -337,6 +337,25 @@ pub fn refusal_when_empty(state: &State, spec: &JobSpec, node: &Node) -> Option<
         .or_else(|| image_refusal(&state.image_needs(spec), node))
 }
 
+/// Why a replica is not placed on the node with its data. If it needs a host path or an option that
+/// no node offers, the data is not the reason.
+pub(super) fn home_refusals(
+    state: &State,
+    spec: &JobSpec,
+    home: &NodeName,
+    why: Option<NodeRefusal>,
+) -> NodeRefusals {
+    if matches!(why, Some(NodeRefusal::VolumeRoot { .. } | NodeRefusal::Option { .. })) {
+        let each = state.nodes().map(|node| refusal_when_empty(state, spec, node));
+        if let Some(each) = each.collect::<Option<Vec<_>>>() {
+            let mut all = NodeRefusals::default();
+            all.add_all(each.into_iter());
+            return all;
+        }
+    }
+    NodeRefusals::only(NodeRefusal::Data { node: home.clone(), why: why.map(Box::new) })
+}
+
 fn image_refusal(needs: &ImageNeeds, node: &Node) -> Option<NodeRefusal> {
     Some(match needs.mismatch(node)? {
         ImageMismatch::OldAgent => {

@@ -221,6 +221,27 @@ fn an_older_agent_gets_a_file_in_a_form_that_creates_no_directory() {
 }
 
 #[test]
+fn data_is_not_the_reason_if_no_node_allows_a_host_path() {
+    let mut world = World::new(&[4000]);
+    let mut spec = with_data(service("db", 1, 1000, 50));
+    world.submit(&spec);
+    world.place("db", 0, None).unwrap();
+    let source = VolumeSource::Path("/run/docker.sock".into());
+    spec.tasks[0].volumes.push(VolumeMount { source, target: "/s".into(), read_only: false });
+    world.submit(&spec);
+    let why = |world: &mut World| {
+        let said = world.place("db", 0, None).unwrap_err();
+        assert_eq!(explain_replica(&world.state, &spec, 0, None).refusals.to_string(), said);
+        said
+    };
+    assert!(why(&mut world).starts_with("1 node: volume /run/docker.sock outside --volume-root"));
+    let mut other = Node::example("n1").spec;
+    other.volume_roots = vec!["/run".into()];
+    world.apply(Command::RegisterNode { spec: other });
+    assert!(why(&mut world).starts_with("its data is on n0, which does not allow volume"));
+}
+
+#[test]
 fn a_replica_stays_with_its_data_or_waits_and_says_why() {
     let mut world = World::new(&[4000, 4000]);
     world.submit(&with_data(service("db", 1, 1000, 50)));
