@@ -46,8 +46,8 @@ pub struct JobPlan {
     /// node has them already.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub new_volumes: Vec<String>,
-    /// The images that the job's first nodes would run. Names that a registry resolves at each start
-    /// are left out.
+    /// The images that the job's first nodes would run; for a workflow or unplaced replicas, those of
+    /// the nodes that could get them. Names that a registry resolves at each start are left out.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub images: Vec<PlannedImage>,
 }

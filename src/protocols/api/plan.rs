@@ -130,7 +130,8 @@ pub(super) async fn plan_submission(
         if let Some(first) = all.jobs.first_mut() {
             first.warnings.extend(request.removal_warnings(&state, cluster_time));
         }
-        Ok((all, node_images::tasks(&copy.caller, &copy.state, &request.jobs)))
+        let tasks = node_images::tasks(&copy.caller, &copy.state, &request.jobs, &all.jobs);
+        Ok((all, tasks))
     });
     let (ReleasePlan { mut jobs, removals }, tasks) = planned.await?;
     for ((plan, spec), ignored) in jobs.iter_mut().zip(specs).zip(&submission.ignored) {

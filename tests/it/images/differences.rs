@@ -63,6 +63,12 @@ fn another_image_under_a_name_is_noticed_by_plan_status_build_and_move() {
     let run = format!("{} orch run --build", host(&one));
     shell.run(&run).code(1).says(&["n2 would run another image", "no job was changed", &push]);
     assert_ne!(shell.run("orch status app").code, 0);
+    let idle = format!("build: ., image: '{NAME}', {TASK}, deploy: {{ replicas: 0 }}");
+    let step = format!("image: '{NAME}', run: 'true'");
+    shell.write("idle.yaml", &format!("name: default\nservices: {{ idle: {{ {idle} }} }}\n"));
+    shell.write("flow.yaml", &format!("{{ job: flow, steps: {{ one: {{ {step} }} }} }}"));
+    let with_flow = format!("{run} idle.yaml flow.yaml --detach");
+    shell.run(&with_flow).code(1).says(&["job flow", "n2 would run another image"]);
     build(&two, 3);
     shell.run(&run).ok().says(&["app version 1 is up"]);
 

@@ -176,7 +176,8 @@ async fn submit(args: RunArgs, changed_images: &mut Vec<String>, context: &Conte
     };
     let prepared = match &application {
         Some(application) => {
-            prepare(application, submission, args.timeout, changed_images, context).await?
+            prepare(application, submission, args.timeout, args.detach, changed_images, context)
+                .await?
         }
         None => Prepared::default(),
     };
@@ -291,7 +292,9 @@ async fn submit(args: RunArgs, changed_images: &mut Vec<String>, context: &Conte
             mount.check_replicas("the job is up with it", context).await?;
         }
     }
-    prepared.built.confirm(!args.detach && outcome == Exit::DONE, context).await?;
+    if outcome == Exit::DONE {
+        prepared.built.confirm(args.detach, context).await?;
+    }
     Ok(outcome)
 }
 

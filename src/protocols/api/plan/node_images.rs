@@ -19,6 +19,8 @@ use crate::model::image::{
 use crate::model::job::{JobSpec, PullPolicy, TaskSpec};
 use crate::model::name::{NodeName, ProjectName};
 use crate::model::node::{Node, NodeState};
+use crate::model::policy::images;
+use crate::planner::scheduler::refusal_when_empty;
 use crate::query::image_differences::{difference_warning, missing_warning};
 use crate::rpc::AgentErrorCode;
 use crate::server::{AgentCallError, expected_image, look_up_image};
@@ -40,6 +42,8 @@ pub(super) struct TaskNodes {
     may_ask_registry: bool,
     /// An earlier version of the job has got the name from its registry.
     was_pulled: bool,
+    /// Whether replicas are placed on the nodes; otherwise they could be later.
+    is_placed: bool,
     nodes: Vec<(Arc<Node>, ImageChoice)>,
 }
 
@@ -56,7 +60,12 @@ enum NodeImage {
 }
 
 /// The tasks whose images are checked; `planned` is the state after the dry run.
-pub(super) fn tasks(caller: &Caller, planned: &State, specs: &[JobSpec]) -> Vec<TaskNodes> {
+pub(super) fn tasks(
+    caller: &Caller,
+    planned: &State,
+    specs: &[JobSpec],
+    plans: &[JobPlan],
+) -> Vec<TaskNodes> {
     let mut all = Vec::new();
     for (index, spec) in specs.iter().enumerate() {
         let id = spec.id();
@@ -69,7 +78,7 @@ pub(super) fn tasks(caller: &Caller, planned: &State, specs: &[JobSpec]) -> Vec<
         let nodes: BTreeMap<_, _> = allocs
             .iter()
             .filter_map(|alloc| Some((&alloc.node, planned.node(&alloc.node)?)))
-            .filter(|(_, node)| node.can(Capability::InspectsImages) && !node.is_simulated())
+            .filter(|(_, node)| !node.is_simulated())
             .collect();
         let may_submit = caller.may(Permission::new(Verb::Write, Kind::Job), Some(&spec.project));
         for task in &job.spec().tasks {
@@ -93,9 +102,51 @@ pub(super) fn tasks(caller: &Caller, planned: &State, specs: &[JobSpec]) -> Vec<
                 // A node gets credentials in a secret only with a replica.
                 may_ask_registry: may_submit && task.options.secrets.registry.is_none(),
                 was_pulled: job.last_pin(name).is_some_and(|pin| pin.shared().is_some()),
+                is_placed: true,
                 nodes: choices,
             });
         }
+        let has_unplaced = plans.get(index).is_some_and(|plan| plan.unplaced.is_some());
+        // The nodes of a job that waits for another are still open.
+        if job.spec().workflow.is_some() || (has_unplaced && spec.depends_on.is_empty()) {
+            all.extend(unplaced_tasks(planned, job.spec(), index));
+        }
+    }
+    all
+}
+
+/// For each name that is resolved on a node, the nodes that could get a replica or a step with it.
+fn unplaced_tasks(state: &State, spec: &JobSpec, job: usize) -> Vec<TaskNodes> {
+    let group_node = state.group_node(&spec.id(), spec);
+    let mut all = Vec::new();
+    for name in images(spec) {
+        let has_name = |task: &&TaskSpec| {
+            task.image().is_some_and(|(own, policy)| own == name && policy != PullPolicy::Always)
+        };
+        let Some(task) = spec.all_tasks().find(has_name) else { continue };
+        if name.contains('@') || state.pushed_images().named(&spec.project, name).is_some() {
+            continue;
+        }
+        let parts = spec.parts().filter(|part| part.tasks.iter().any(|task| has_name(&task)));
+        let parts = Vec::from_iter(parts);
+        let nodes = state.nodes().filter(|node| {
+            node.state == NodeState::Ready
+                && node.eligible
+                && !node.is_simulated()
+                && group_node.is_none_or(|only| *only == node.name)
+                && parts.iter().any(|part| refusal_when_empty(state, part, node).is_none())
+        });
+        let choice = ImageChoice::Resolve(ResolveOptions::default());
+        let nodes = nodes.take(IMAGE_QUERY_NODES_MAX + 1);
+        all.push(TaskNodes {
+            job,
+            project: spec.project.clone(),
+            task: task.clone(),
+            may_ask_registry: false,
+            was_pulled: false,
+            is_placed: false,
+            nodes: nodes.map(|node| (Arc::clone(node), choice.clone())).collect(),
+        });
     }
     all
 }
@@ -111,7 +162,15 @@ pub(super) async fn add_to(context: &Context, tasks: Vec<TaskNodes>, plans: &mut
     let answers = join_all(pending).await;
     for (task, images) in tasks.iter().zip(answers) {
         let Some(plan) = plans.get_mut(task.job) else { continue };
-        plan.images.extend(task.rows(&images));
+        for row in task.rows(&images) {
+            let is_listed = |other: &PlannedImage| other.name == row.name && other.node == row.node;
+            if task.is_placed || !plan.images.iter().any(is_listed) {
+                plan.images.push(row);
+            }
+        }
+        if !task.is_placed {
+            continue;
+        }
         for warning in task.warnings(&images) {
             if !plan.warnings.contains(&warning) {
                 plan.warnings.push(warning);
@@ -165,6 +224,9 @@ impl NodeQueries<'_> {
         }
         if index == IMAGE_QUERY_NODES_MAX {
             return NodeImage::Unknown(format!("only {IMAGE_QUERY_NODES_MAX} nodes are asked"));
+        }
+        if !node.can(Capability::InspectsImages) {
+            return NodeImage::Unknown("its agent is too old".into());
         }
         if node.state != NodeState::Ready {
             return NodeImage::Unknown(format!("the node is {}", node.state.as_str()));

@@ -1,29 +1,38 @@
 //! `orch run --build` without a push: checks that the nodes run the images that were just built.
 //!
 //! The plan lists each node's image before anything is changed. Servers of release 0.4.0 don't, and
-//! replicas can be placed elsewhere, so the pins of the jobs are compared too once they are up.
+//! replicas can be placed elsewhere, so the pins of the jobs are compared too once they are up; with
+//! `--detach`, once the first replica has its image. Where neither shows it, the run fails, unless
+//! the only engine of the cluster is the one that has built the image.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use serde_json::Value;
+use tokio::time::{Instant, sleep};
 
 use super::build::docker;
-use super::{keeps_replicas, plan_of};
+use super::{keeps_replicas, plan_of, starts_nothing};
+use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::Failure;
 use crate::jobs::job_file::JobFile;
 use crate::jobs::release::submit::{Submission, merged};
 use crate::model::image::{normalized, short};
 use crate::model::image_content::{ImageContent, push_command};
+use crate::model::job::{JobKind, JobSpec, PullPolicy};
 use crate::model::name::JobId;
 use crate::model::policy::images;
 use crate::observe::status::fetch;
 use crate::output::format::printable;
-use crate::output::warn;
 use crate::view::job::PinnedImage;
+use crate::view::node::NodeRow;
 use crate::view::plan::JobPlan;
 
 const UNCHANGED: &str = "no job was changed";
+/// How long `--detach` waits for the first replicas to report their images.
+const PIN_TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The built images that jobs have to run.
 #[derive(Default)]
@@ -40,6 +49,15 @@ struct BuiltImage {
     fingerprint: Option<String>,
     /// The plan has listed the job's nodes, and all have the image.
     is_on_nodes: bool,
+    /// The nodes on which the plan places or stops replicas.
+    planned_nodes: BTreeSet<String>,
+    /// Replicas go on running, perhaps on other nodes.
+    keeps_replicas: bool,
+    is_of_workflow: bool,
+    /// A node asks the registry even if it has the image.
+    is_pulled: bool,
+    /// The cluster's only engine has built it, and runs it as it is.
+    is_in_only_engine: bool,
 }
 
 /// Why a job may not run a built image.
@@ -52,6 +70,10 @@ enum Mismatch {
     /// Only the ID is known, which differs between image stores.
     #[error("{subject} {hash}, which is not known to be the same image")]
     Unconfirmed { subject: String, hash: String },
+    #[error("can't check whether its nodes have that image")]
+    Unchecked,
+    #[error("can't check whether its nodes have that image before the job is up")]
+    NotStarted,
 }
 
 fn unconfirmed(subject: &str, hash: &str) -> Mismatch {
@@ -67,8 +89,15 @@ pub(super) async fn check_builds(
 ) -> Result<BuiltImages, Failure> {
     let mut built = Vec::new();
     for spec in submission.files.iter().flat_map(|file| &file.jobs) {
+        if spec.kind == (JobKind::Service { replicas: 0 }) {
+            continue;
+        }
         for name in images(spec).into_iter().filter(|name| names.contains(&normalized(name))) {
-            built.push(BuiltImage::new(spec.id(), name, &inspect(name).await?));
+            built.push(BuiltImage {
+                is_of_workflow: spec.workflow.is_some(),
+                is_pulled: is_pulled(spec, name, submission.pull),
+                ..BuiltImage::new(spec.id(), name, &inspect(name).await?)
+            });
         }
     }
     if built.is_empty() {
@@ -93,7 +122,9 @@ pub(super) async fn check_builds(
                     Err(unconfirmed("the job would run", hash))
                 }
                 None if keeps_replicas(plan) => {
-                    image.check_pins(&fetch(&image.job, context).await?.images).map(drop)
+                    let is_pinned = image.check_pins(&fetch(&image.job, context).await?.images);
+                    image.is_on_nodes = is_pinned == Ok(true) && starts_nothing(plan);
+                    is_pinned.map(drop)
                 }
                 _ => Ok(()),
             };
@@ -101,6 +132,30 @@ pub(super) async fn check_builds(
         checked.map_err(|why| image.failure(&why, UNCHANGED))?;
     }
     Ok(BuiltImages(built))
+}
+
+fn is_pulled(spec: &JobSpec, name: &str, pull: bool) -> bool {
+    let mut all = spec.all_tasks().filter_map(|task| task.image());
+    all.any(|(own, policy)| {
+        own == name && (policy == PullPolicy::Always || (pull && policy != PullPolicy::Never))
+    })
+}
+
+/// Whether the cluster has one engine, with the host name and version of the local one.
+async fn has_only_local_engine(context: &Context) -> bool {
+    let Ok(mut nodes) = context.client.list::<NodeRow>(ApiCall::get(["nodes"])).await else {
+        return false;
+    };
+    nodes.retain(|node| node.runtimes.iter().any(|runtime| runtime == "docker"));
+    let [only] = nodes.as_slice() else { return false };
+    let version = docker(&["version", "--format", "{{.Server.Version}}"]).await;
+    let host = match docker(&["info", "--format", "{{.Name}}"]).await {
+        Some(name) if name != "docker-desktop" => name,
+        // Podman names no host, and Docker Desktop its virtual machine.
+        _ => rustix::system::uname().nodename().to_string_lossy().into_owned(),
+    };
+    only.attributes.get("hostname") == Some(&host)
+        && version.is_some_and(|version| only.attributes.get("docker.version") == Some(&version))
 }
 
 /// A plan completes no batch job, and so has no nodes for the jobs that wait for one. This one has;
@@ -120,25 +175,48 @@ async fn plan_without_dependencies(submission: Submission<'_>, context: &Context
 impl BuiltImages {
     /// Whether a plan has listed the nodes of each job, and all have its images.
     pub(super) fn are_on_nodes(&self) -> bool {
-        self.0.iter().all(|image| image.is_on_nodes)
+        !self.0.is_empty() && self.0.iter().all(|image| image.is_on_nodes)
     }
 
-    /// Compares the pins of the jobs if they are up, and warns of images that were never checked.
-    pub(crate) async fn confirm(&self, is_up: bool, context: &Context) -> Result<(), Failure> {
-        for image in &self.0 {
-            let BuiltImage { job, name, id, .. } = image;
-            let mut is_checked = image.is_on_nodes;
-            if is_up {
-                let pins = fetch(job, context).await?.images;
-                let checked = image.check_pins(&pins);
-                is_checked |=
-                    checked.map_err(|why| image.failure(&why, "the job is up with it"))?;
+    /// Before the submission: fails if an image is not checked, and won't be by [`Self::confirm`].
+    pub(super) async fn require_check(
+        &mut self,
+        detach: bool,
+        context: &Context,
+    ) -> Result<(), Failure> {
+        if self.0.is_empty() || (self.are_on_nodes() && !detach) {
+            return Ok(());
+        }
+        let is_local = has_only_local_engine(context).await;
+        for image in &mut self.0 {
+            image.is_in_only_engine = is_local && !image.is_pulled;
+            if image.needs_pin() && !image.can_confirm(detach) {
+                return Err(image.failure(&image.unchecked(detach), UNCHANGED));
             }
-            if !is_checked {
-                warn(&printable(&format!(
-                    "job {job}: can't check whether its nodes have the image {name} that was just \
-                     built; compare {id} with: orch status {job}"
-                )));
+        }
+        Ok(())
+    }
+
+    /// Compares the pins of the jobs, which are up unless `detach` is set.
+    pub(crate) async fn confirm(&self, detach: bool, context: &Context) -> Result<(), Failure> {
+        let result = if detach { "the job is submitted" } else { "the job is up" };
+        let deadline = Instant::now() + PIN_TIMEOUT;
+        for image in &self.0 {
+            let is_certain = image.is_on_nodes && image.is_in_only_engine;
+            let has_pin_soon = !detach || !(is_certain || image.planned_nodes.is_empty());
+            let mut is_pinned = false;
+            if has_pin_soon && !image.is_of_workflow {
+                loop {
+                    let checked = image.check_pins(&fetch(&image.job, context).await?.images);
+                    is_pinned = checked.map_err(|why| image.failure(&why, result))?;
+                    if is_pinned || !detach || Instant::now() > deadline {
+                        break;
+                    }
+                    sleep(POLL_INTERVAL).await;
+                }
+            }
+            if image.needs_pin() && !is_pinned {
+                return Err(image.failure(&image.unchecked(detach), result));
             }
         }
         Ok(())
@@ -163,7 +241,33 @@ impl BuiltImage {
         let digests = digests.filter_map(Value::as_str).map(|digest| short(digest).to_owned());
         let hashes = digests.chain([id.clone()]).collect();
         let fingerprint = ImageContent::of_inspection(found).map(|content| content.fingerprint);
-        Self { job, name: name.to_owned(), id, hashes, fingerprint, is_on_nodes: false }
+        Self {
+            job,
+            name: name.to_owned(),
+            id,
+            hashes,
+            fingerprint,
+            is_on_nodes: false,
+            planned_nodes: BTreeSet::new(),
+            keeps_replicas: false,
+            is_of_workflow: false,
+            is_pulled: false,
+            is_in_only_engine: false,
+        }
+    }
+
+    /// Whether the submitted job will show which image it runs. The first pin says nothing of other
+    /// nodes.
+    fn can_confirm(&self, detach: bool) -> bool {
+        !self.is_of_workflow && (!detach || (self.planned_nodes.len() == 1 && !self.keeps_replicas))
+    }
+
+    fn needs_pin(&self) -> bool {
+        !(self.is_on_nodes || self.is_in_only_engine)
+    }
+
+    fn unchecked(&self, detach: bool) -> Mismatch {
+        if detach && !self.is_of_workflow { Mismatch::NotStarted } else { Mismatch::Unchecked }
     }
 
     fn is_known_as(&self, hash: &str) -> bool {
@@ -172,6 +276,9 @@ impl BuiltImage {
 
     /// Compares the images that a plan lists, and records their IDs.
     fn check_nodes(&mut self, plan: &JobPlan) -> Result<(), Mismatch> {
+        self.planned_nodes.extend(plan.placements.iter().map(|one| one.node.clone()));
+        self.planned_nodes.extend(plan.stops.iter().map(|one| one.node.clone()));
+        self.keeps_replicas |= keeps_replicas(plan);
         for row in &plan.images {
             if row.name != self.name {
                 continue;
@@ -216,7 +323,11 @@ impl BuiltImage {
     fn failure(&self, problem: &Mismatch, result: &str) -> Failure {
         let Self { job, name, id, .. } = self;
         let what = format!("job {job}: image {name} was built as {id}; {problem}; {result}");
-        Failure::failed(printable(&what)).hint(printable(&format!(
+        let failure = Failure::failed(printable(&what));
+        if *problem == Mismatch::NotStarted {
+            return failure.hint("the same without --detach");
+        }
+        failure.hint(printable(&format!(
             "{}, or copy it with docker save and docker load; then orch run without --build",
             push_command(&job.project, name)
         )))
@@ -270,6 +381,25 @@ mod tests {
                 assert_eq!(image.check_pins(&pins(row["id"].as_str().unwrap())), Ok(true));
             }
         }
+    }
+
+    #[tokio::test]
+    async fn an_image_that_nothing_can_check_fails_the_run() {
+        let context = Context::for_tests();
+        let unplaced = BuiltImages(vec![built()]);
+        let failure = unplaced.confirm(true, &context).await.unwrap_err();
+        assert!(failure.message.contains("can't check"), "{failure}");
+        let on_builder = BuiltImages(vec![BuiltImage { is_in_only_engine: true, ..built() }]);
+        on_builder.confirm(true, &context).await.unwrap();
+
+        let mut image = built();
+        assert!(image.can_confirm(false) && !image.can_confirm(true));
+        for (node, expected) in [("n1", true), ("n1", true), ("n2", false)] {
+            let placement = json!({ "job": "app", "index": 0, "node": node, "ports": {} });
+            image.check_nodes(&plan("placements", placement)).unwrap();
+            assert_eq!(image.can_confirm(true), expected);
+        }
+        assert!(!BuiltImage { is_of_workflow: true, ..built() }.can_confirm(false));
     }
 
     #[test]
