@@ -100,7 +100,8 @@ pub struct NodeStatus {
     /// The node's drain; absent if it is not draining.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drain: Option<DrainRow>,
-    /// The anonymous volumes that a drain without `move_volumes` leaves behind, or would.
+    /// The anonymous volumes that a drain without `move_volumes` leaves behind, or would, and the
+    /// services whose image may change with their move.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub drain_warnings: Vec<String>,
     /// The last measured usage; absent if its agent is not connected.

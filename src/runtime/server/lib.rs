@@ -81,5 +81,5 @@ pub use self::sources::SourceReports;
 pub use self::traces::{TraceSpan, Tracer};
 pub use self::volumes::{
     MoveInspection, UploadError, end_lost_move, found_volume, free_volume_bytes, inspect_move,
-    lost_move_of, relay_upload, survey_node,
+    lost_move_of, move_image_warnings, relay_upload, survey_node,
 };

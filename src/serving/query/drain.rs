@@ -14,7 +14,7 @@ use crate::view::node::{DrainLeft, DrainRow};
 use crate::view::reason::Render;
 
 /// Each of them is placed on trial.
-const VOLUMES_SHOWN: usize = 50;
+pub(crate) const VOLUMES_SHOWN: usize = 50;
 
 /// The progress of a drain.
 pub(crate) fn row(state: &State, now: Timestamp, node: &Node, drain: &Drain) -> DrainRow {

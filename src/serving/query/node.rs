@@ -75,7 +75,11 @@ pub fn status(state: &State, node: &Node, usage: &AgentUsage, now: Timestamp) ->
         volume_roots: node.volume_roots.clone(),
         port_range: node.port_range,
         drain: node.drain.as_ref().map(|drain| drain::row(state, now, node, drain)),
-        drain_warnings: crate::volumes::anonymous::drain_warnings(state, node),
+        drain_warnings: [
+            crate::volumes::anonymous::drain_warnings(state, node),
+            crate::volumes::moves::drain_image_warnings(state, node),
+        ]
+        .concat(),
         usage: stats.map(measured_usage),
         placed: state
             .allocs_on(&node.name)

@@ -78,8 +78,7 @@ fn another_image_under_a_name_is_noticed_by_plan_status_build_and_move() {
     shell.run("orch run db.yaml").ok();
     shell.run("orch volume move data --to n2 --dry-run").ok();
     build(&two, 2);
-    let refused = shell.run("orch volume move data --to n2").code(4);
-    refused.says(&["would change", &format!("on n1, run {push}, then orch restart")]);
-    shell.run(&format!("{} {push}; orch restart db", host(&one))).ok();
-    shell.run("orch volume move data --to n2").ok();
+    let moved = shell.run("orch volume move data --to n2").ok();
+    moved.says(&["would change", &format!("on n1, run {push}, then orch restart")]);
+    shell.run("orch node drain n2 --move-volumes").ok().says(&["was built or loaded on n2"]);
 }

@@ -22,7 +22,7 @@ use crate::model::volume_survey::VolumeSurvey;
 use crate::planner::volume_moves::{check_fit, surveyed_volumes};
 use crate::query::volumes::anonymous::unmoved_volumes;
 use crate::query::volumes::moves as query;
-use crate::server::{MoveInspection, inspect_move, survey_node};
+use crate::server::{MoveInspection, inspect_move, move_image_warnings, survey_node};
 use crate::state::format::Rule;
 use crate::state::volumes::MoveChange;
 use crate::state::{Reply, State as ClusterState};
@@ -180,6 +180,7 @@ pub(crate) async fn move_volume(
     let found = inspect_move(&context, state, (&order, &members, None), request.dry_run).await;
     let found = found.map_err(|error| Problem::conflict(error.to_string()))?;
     let mut plan = plan_of(state, (&order, &members), request.dry_run.then_some(&found));
+    plan.warnings.extend(move_image_warnings(&context, state, &order, &members).await);
     if !request.dry_run
         && let Reply::Move { id } =
             context.propose(&caller, key, MoveChange::Start(order).into()).await?.reply
@@ -258,7 +259,13 @@ pub(crate) async fn plan_drain(
         let mut plan = None;
         if let (None, Ok(order)) = (one.current, &one.order) {
             match inspect_move(&context, &state, (order, &one.members, None), true).await {
-                Ok(found) => plan = Some(plan_of(&state, (order, &one.members), Some(&found))),
+                Ok(found) => {
+                    let mut planned = plan_of(&state, (order, &one.members), Some(&found));
+                    let of_images =
+                        move_image_warnings(&context, &state, order, &one.members).await;
+                    planned.warnings.extend(of_images);
+                    plan = Some(planned);
+                }
                 Err(error) => one.order = Err(error.to_string()),
             }
         }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::images::check_images;
+use super::images::require_images;
 use super::inspection::{
     MoveInspection, check_containers, check_writers, empty_leftovers, id_of, inspect_move,
     is_anonymous_member, marked_volumes_on, volumes_on,
@@ -121,7 +121,7 @@ impl MoveAttempt<'_> {
             }
         }
         check_containers(self.agents, &self.attempt.state(), order, members, None).await?;
-        check_images(self.agents, &self.attempt.state(), (order, members), true).await?;
+        require_images(self.agents, &self.attempt.state(), order, members).await?;
         self.require_target()?;
         check_fit(&self.attempt.state(), order, members).map_err(|error| {
             OperationError::Failed(error.explained(&self.attempt.state(), order))

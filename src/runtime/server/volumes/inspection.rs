@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use super::images::check_images;
 use super::listings::{found_volume, list};
 use super::staging::MoveSpace;
 use super::survey::{container_volumes, list_with_contents};
@@ -184,7 +183,6 @@ pub async fn inspect_move(
         all.push(MoveInspection { source, facts, may_have_database });
     }
     check_writers(state, order, members, &all)?;
-    check_images(agents, state, (order, members), false).await?;
     Ok(all)
 }
 

@@ -14,6 +14,7 @@ mod staging;
 mod survey;
 mod transfer;
 
+pub use self::images::move_image_warnings;
 pub use self::inspection::{MoveInspection, inspect_move};
 pub use self::listings::found_volume;
 pub(crate) use self::listings::{VolumeListings, list};

@@ -4,14 +4,15 @@ use super::anonymous::drain_without;
 use super::choice::{return_advice, way_back};
 use crate::model::job::{JobKind, VolumeSource};
 use crate::model::name::{JobId, NodeName, ProjectName};
-use crate::model::node::NodeState;
+use crate::model::node::{Node, NodeState};
 use crate::model::resources::ByteSize;
 use crate::model::time::Millis;
 use crate::model::volume::VolumeId;
 use crate::model::volume_move::{
     InactiveStatus, MoveMembers, MoveOrder, MovePhase, MoveUndo, OutdatedTarget, VolumeMove,
 };
-use crate::planner::volume_moves::{DrainedVolume, copying_moves};
+use crate::planner::volume_moves::{DrainedVolume, copying_moves, drained_volumes};
+use crate::query::drain::VOLUMES_SHOWN;
 use crate::state::State;
 use crate::state::format::Rule;
 use crate::state::volumes::job_in_words;
@@ -232,6 +233,28 @@ pub fn warnings(state: &State, order: &MoveOrder, members: &MoveMembers) -> Vec<
     });
     let ended = members.jobs().into_iter().flat_map(|id| ended_volumes(state, id, &order.project));
     each.chain(runs).chain(ended).chain(overwrite_warnings(state, order, members)).collect()
+}
+
+/// A warning for each service that follows its volume in a drain, while its image stays behind.
+pub(crate) fn drain_image_warnings(state: &State, node: &Node) -> Vec<String> {
+    let Some(drain) = &node.drain else { return Vec::new() };
+    let name = &node.name;
+    let mut warnings = Vec::new();
+    for one in drained_volumes(state, node, drain.moves_volumes).take(VOLUMES_SHOWN) {
+        for (id, _, spec) in state.moved_services(&one.members) {
+            for (image, _) in spec.tasks.iter().filter_map(|task| task.image()) {
+                let pinned = state.job(id).and_then(|job| job.pin(image)?.for_node(name));
+                let warning = format!(
+                    "{id}: image {image} was built or loaded on {name}; after its move, the job runs \
+                     the new node's image of that name, which may be another"
+                );
+                if pinned.is_some_and(|it| it.digest.is_none()) && !warnings.contains(&warning) {
+                    warnings.push(warning);
+                }
+            }
+        }
+    }
+    warnings
 }
 
 /// One warning for each outdated copy that a move overwrites.
