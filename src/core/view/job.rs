@@ -318,6 +318,9 @@ pub struct SubmittedJob {
     /// node has them already.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub new_volumes: Vec<String>,
+    /// The image names that stand for another image in this version, as in a plan.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub image_changes: Vec<FieldChange>,
 }
 
 /// The result of a change to a job.
@@ -399,7 +402,7 @@ pub struct VersionDeployment {
 }
 
 /// A changed field.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FieldChange {
     /// The field's path in the job file, for example `tasks.web.environment.MODE`.
     pub field: String,

@@ -331,6 +331,7 @@ pub(super) async fn submit(
             ]
             .concat(),
             new_volumes: known.new_volumes,
+            image_changes: if job.changed { images[i].changes.clone() } else { Vec::new() },
         });
     }
     Ok(SubmitReply {

@@ -4,9 +4,10 @@
   import { now } from '../lib/now.svelte';
   import { Resource, list } from '../lib/rest.svelte';
   import { session } from '../lib/session.svelte';
-  import { age, bytes, clock, flags, jobName, jobPath } from '../lib/words';
+  import { age, bytes, clock, flags, jobName } from '../lib/words';
   import Commands from '../parts/Commands.svelte';
   import Heading from '../parts/Heading.svelte';
+  import JobLinks from '../parts/JobLinks.svelte';
   import Loaded from '../parts/Loaded.svelte';
   import State from '../parts/State.svelte';
   import Table from '../parts/Table.svelte';
@@ -46,13 +47,7 @@
               </div>
             {/if}
           </td>
-          <td>
-            {#each row.jobs as job, at (job)}{at ? ', ' : ''}<a
-                href={jobPath({ project: row.project, job })}
-              >
-                {job}
-              </a>{:else}<span class="quiet">unused</span>{/each}
-          </td>
+          <td><JobLinks project={row.project} jobs={row.jobs} /></td>
           <td class="wide" title={row.digest}>{row.digest.slice(7, 19)}</td>
           <td class="wide">{row.platform}</td>
           <td class="number wide">{row.digest ? bytes(row.bytes) : '–'}</td>

@@ -7,10 +7,11 @@
   import { Resource, list } from '../lib/rest.svelte';
   import { restarts } from '../lib/restarts';
   import { session } from '../lib/session.svelte';
-  import { age, clock, flags, jobName, jobPath, quoted } from '../lib/words';
+  import { age, clock, flags, jobName, quoted } from '../lib/words';
   import ActionButton from '../parts/ActionButton.svelte';
   import Commands from '../parts/Commands.svelte';
   import Heading from '../parts/Heading.svelte';
+  import JobLinks from '../parts/JobLinks.svelte';
   import Loaded from '../parts/Loaded.svelte';
   import State from '../parts/State.svelte';
   import Table from '../parts/Table.svelte';
@@ -109,13 +110,7 @@
             {fullName(row)}
             {#if row.lost}<State word="lost" text="key lost" />{/if}
           </td>
-          <td class="wide">
-            {#each row.jobs ?? [] as job, at (job)}{at ? ', ' : ''}<a
-                href={jobPath({ project: row.project, job })}
-              >
-                {job}
-              </a>{:else}<span class="quiet">unused</span>{/each}
-          </td>
+          <td class="wide"><JobLinks project={row.project} jobs={row.jobs ?? []} /></td>
           <td class="number wide">{row.version}</td>
           <td class="number wide" title={clock(row.written_at, now.ms)}>
             {age(now.ms, row.written_at)} ago

@@ -8,6 +8,7 @@ use serde::Serialize;
 use super::compose::{ComposeFlags, Prepared, orphans, prepare, print_differences, print_project};
 use super::compose::{guard_files, guard_new_files};
 use super::job_file::{JobFile, JobFiles, read_all};
+use super::plan::change_lines;
 use super::progress::{self, WaitTarget};
 use super::release::follow::{WaitDeadline, conclude, note_unfinished};
 use super::release::submit::{PushedDigests, Submission};
@@ -193,6 +194,9 @@ async fn submit(args: RunArgs, changed_images: &mut Vec<String>, context: &Conte
         }
         for name in &job.new_volumes {
             note(&format!("{}: {}", job_name(&job.project, &job.job), new_volume_line(name)));
+        }
+        for line in job.image_changes.iter().flat_map(change_lines) {
+            note(&format!("{}: {line}", job_name(&job.project, &job.job)));
         }
         let id = id_of(&job)?;
         let spec = files.iter().flat_map(|file| &file.jobs).find(|spec| spec.id() == id);

@@ -63,7 +63,7 @@ fn a_build_reaches_each_node_also_after_the_loss_of_its_server() {
 
     // The service starts after the migration of its own build.
     shell.write("code/code", "two\n");
-    shell.run(&build).ok().says(&["sent 1 of 2 layers", "app version 2 is up"]);
+    shell.run(&build).ok().says(&["sent 1 of 2 layers", "app: ~ image", "app version 2 is up"]);
     wait_for_files(&shell, "shop/app", "/code /seen", "two two");
 
     // All pushes went to s2.

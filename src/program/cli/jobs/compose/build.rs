@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Seek as _, Write as _};
-use std::process::Stdio;
+use std::process::{ExitStatus, Stdio};
 
 use tokio::process::Command;
 
@@ -29,6 +29,19 @@ use crate::output::format::printable;
 use crate::output::{note, warn};
 use crate::view::image::ImageTargets;
 use crate::view::query::ProjectWrite;
+
+/// Why the build of a service has given no image.
+#[derive(Debug, thiserror::Error)]
+enum BuildError {
+    #[error("can't write the Dockerfile: {0}")]
+    Dockerfile(std::io::Error),
+    #[error("can't start docker: {0}; install it, or leave out --build")]
+    Start(std::io::Error),
+    #[error("docker build failed ({0})")]
+    Failed(ExitStatus),
+    #[error("the engine has no image {0}; use a builder that loads images")]
+    NotLoaded(String),
+}
 
 /// The builds of an application, and how their images reach the nodes.
 pub(super) struct Builds<'a> {
@@ -125,13 +138,14 @@ impl<'a> Builds<'a> {
         for (one, names) in &self.ordered {
             let service = &one.service;
             note(&printable(&format!("building {} for {service}", one.tags.join(", "))));
-            let failed = |why: String| Failure::failed(format!("services.{service}.build: {why}"));
+            let failed =
+                |why: BuildError| Failure::failed(format!("services.{service}.build: {why}"));
             let platform = if needs_platform(one, names) { self.platform.as_deref() } else { None };
             build(one, platform).await.map_err(failed)?;
             for name in names {
-                let why =
-                    format!("the engine has no image {name}; use a builder that loads images");
-                ids.insert(name.clone(), image_id(name).await.ok_or_else(|| failed(why))?);
+                let id = image_id(name).await;
+                let id = id.ok_or_else(|| failed(BuildError::NotLoaded(name.clone())))?;
+                ids.insert(name.clone(), id);
             }
         }
         Ok(ids)
@@ -285,7 +299,7 @@ fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
-async fn build(build: &Build, platform: Option<&str>) -> Result<(), String> {
+async fn build(build: &Build, platform: Option<&str>) -> Result<(), BuildError> {
     let mut command = Command::new("docker");
     command.args(["build", "--force-rm"]).args(&build.options);
     command.args(platform.map(|platform| format!("--platform={platform}")));
@@ -297,14 +311,13 @@ async fn build(build: &Build, platform: Option<&str>) -> Result<(), String> {
     // Standard output is for the result of the run.
     command.stdin(Stdio::null()).stdout(std::io::stderr()).kill_on_drop(true);
     if let Some(text) = &build.dockerfile_inline {
-        let file =
-            temporary(text).map_err(|error| format!("can't write the Dockerfile: {error}"))?;
+        let file = temporary(text).map_err(BuildError::Dockerfile)?;
         command.arg("--file=-").stdin(file);
     }
     match command.arg("--").arg(&build.context).status().await {
         Ok(status) if status.success() => Ok(()),
-        Ok(status) => Err(format!("docker build failed ({status})")),
-        Err(error) => Err(format!("can't start docker: {error}; install it, or leave out --build")),
+        Ok(status) => Err(BuildError::Failed(status)),
+        Err(error) => Err(BuildError::Start(error)),
     }
 }
 
