@@ -45,7 +45,8 @@ pub(super) struct ComposeModel<'w> {
     home: String,
     /// The files of variables that were filled in.
     env_files: BTreeSet<String>,
-    secret_contents: OnceCell<BTreeSet<Vec<u8>>>,
+    /// The paths of the files of secrets and variables, by their contents.
+    secret_contents: OnceCell<BTreeMap<Vec<u8>, String>>,
     /// The values of the secrets that services have named so far.
     pub(super) secrets: RefCell<BTreeMap<SecretName, SecretValue>>,
     /// The builds of the services so far; none if nothing is to be built.
@@ -76,20 +77,23 @@ impl<'w> ComposeModel<'w> {
         external.map(|one| one.key.as_str()).collect()
     }
 
-    /// The first of these files that has secrets. Contents are compared, so that no link hides one.
+    /// The first of these files that has secrets, and the file of the application that has the same
+    /// contents, if any. Contents are compared, so that no link hides a secret.
     pub(super) fn first_secret<'f>(
         &self,
         files: &[(&'f str, Vec<u8>)],
         report: &Diagnostics,
-    ) -> Option<&'f str> {
+    ) -> Option<(&'f str, Option<&str>)> {
         let secrets = self.secret_contents.get_or_init(|| self.read_secret_files(report));
-        let found =
-            files.iter().find(|(name, bytes)| base_name(name) == ".env" || secrets.contains(bytes));
-        found.map(|(name, _)| *name)
+        files.iter().find_map(|(name, bytes)| {
+            let original = secrets.get(bytes).map(String::as_str);
+            let is_secret = original.is_some() || base_name(name) == ".env";
+            (is_secret && !bytes.trim_ascii().is_empty()).then_some((*name, original))
+        })
     }
 
-    /// The contents of the files of secrets and variables, also of other profiles.
-    fn read_secret_files(&self, report: &Diagnostics) -> BTreeSet<Vec<u8>> {
+    /// The files of secrets and variables by their contents, also those of other profiles.
+    fn read_secret_files(&self, report: &Diagnostics) -> BTreeMap<Vec<u8>, String> {
         let section = |name: &str| self.tree.get(name).map(Node::entries).unwrap_or_default();
         let mut paths = self.env_files.clone();
         for file in section("secrets").iter().filter_map(|one| one.value.get("file")) {
@@ -102,14 +106,14 @@ impl<'w> ComposeModel<'w> {
             };
             paths.extend(files.iter().flat_map(|file| texts(file.get("path").unwrap_or(file))));
         }
-        let read = |path: &String| {
+        let read = |path: &str| {
             let path = self.absolute(path);
             // A pipe can be read only once.
             let FileListing::Files(files) = list_files(&path, report) else { return None };
             files.first().filter(|(name, _)| name.is_empty())?;
             report.loader.as_ref()?.bytes(&path).ok()?
         };
-        paths.iter().filter_map(read).filter(|bytes| !bytes.trim_ascii().is_empty()).collect()
+        paths.into_iter().filter_map(|path| Some((read(&path)?, path))).collect()
     }
 
     pub(super) fn service(&self, name: &str) -> Option<&'w Node> {

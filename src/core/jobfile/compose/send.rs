@@ -203,11 +203,20 @@ impl LocalMount<'_> {
         }
         match add_files(&files, &absolute, &target, false, item, config, report) {
             Ok(read) if is_directory => {
-                if let Some(name) = service.model.first_secret(&read, report) {
-                    let message = format!(
+                if let Some((name, original)) = service.model.first_secret(&read, report) {
+                    let mut message = format!(
                         "{path} can't be sent, since the job would store the secrets in {name} \
-                         unencrypted; mount only the files and directories that the service needs"
+                         unencrypted; move that file out of it, or mount only the parts that the \
+                         service needs"
                     );
+                    if let Some(original) = original
+                        && service.model.absolute(original) != format!("{absolute}/{name}")
+                    {
+                        message += &format!(
+                            "; it has the same contents as {original}, so if it is only a template, \
+                             change one of the two"
+                        );
+                    }
                     item.invalid(report, message);
                 }
             }

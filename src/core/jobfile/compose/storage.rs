@@ -149,7 +149,7 @@ pub(super) fn volumes(
                 };
                 let added = files.and_then(|files| {
                     let read = add_files(&files, &absolute, &target, false, &item, config, report)?;
-                    if let Some(name) = model.first_secret(&read, report)
+                    if let Some((name, _)) = model.first_secret(&read, report)
                         && !name.is_empty()
                     {
                         notes.add("", format!("{path} is stored with the secrets in {name}"));

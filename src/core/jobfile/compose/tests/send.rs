@@ -4,7 +4,7 @@ use super::*;
 use crate::FileListing;
 use crate::model::directory_volume::{SEND_FILES_LABEL, below};
 
-const FILES: [(&str, &str); 12] = [
+const FILES: [(&str, &str); 16] = [
     ("app.conf", "debug"),
     ("db.sqlite", "SQLite\0"),
     ("conf/a", "1"),
@@ -17,6 +17,10 @@ const FILES: [(&str, &str); 12] = [
     ("site/index", "3"),
     ("env/.env", "A=1"),
     ("keys/db", "4"),
+    ("samples/db.example", "4"),
+    (".env", ""),
+    ("blank/.env", "\n"),
+    ("blank/.gitkeep", ""),
 ];
 
 /// A directory with [`FILES`].
@@ -160,6 +164,14 @@ fn a_directory_is_sent_with_its_empty_ones_and_without_git_or_secrets() {
         let problems = read_in("/one", mount, "").unwrap_err().problems;
         assert!(problems.iter().any(|one| one.to_string().contains(message)), "{problems:?}");
     }
+}
+
+#[test]
+fn an_empty_file_is_no_secret_and_a_template_gets_its_own_remedy() {
+    read_in("/one", "'./blank:/b:ro'", "").unwrap();
+    let message = |mount: &str| read_in("/one", mount, "").unwrap_err().problems[0].to_string();
+    assert!(message("'./samples:/s:ro'").contains("the same contents as keys/db"));
+    assert!(!message("'./keys:/k:ro'").contains("the same contents"));
 }
 
 #[test]
