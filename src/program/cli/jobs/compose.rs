@@ -3,6 +3,7 @@
 mod build;
 mod build_check;
 mod discovery;
+mod engines;
 mod host_paths;
 mod networks;
 mod prepare;
@@ -261,10 +262,6 @@ fn plan_of<'p>(plans: &'p [JobPlan], id: &JobId) -> Option<&'p JobPlan> {
 /// Whether the planned version keeps the running replicas, and so their images.
 fn keeps_replicas(plan: &JobPlan) -> bool {
     plan.action == "none" || (plan.action == "update" && plan.in_place)
-}
-
-fn starts_nothing(plan: &JobPlan) -> bool {
-    keeps_replicas(plan) && plan.placements.is_empty() && plan.unplaced.is_none()
 }
 
 /// The job file of a job's current version.

@@ -162,6 +162,10 @@ pub(super) async fn add_to(context: &Context, tasks: Vec<TaskNodes>, plans: &mut
     let answers = join_all(pending).await;
     for (task, images) in tasks.iter().zip(answers) {
         let Some(plan) = plans.get_mut(task.job) else { continue };
+        // As with a server that lists no images, the command line decides.
+        if !task.nodes.iter().any(|(node, _)| node.can(Capability::InspectsImages)) {
+            continue;
+        }
         for row in task.rows(&images) {
             let is_listed = |other: &PlannedImage| other.name == row.name && other.node == row.node;
             if task.is_placed || !plan.images.iter().any(is_listed) {

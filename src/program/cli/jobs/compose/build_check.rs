@@ -12,8 +12,8 @@ use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use super::build::docker;
-use super::{keeps_replicas, plan_of, starts_nothing};
-use crate::client::ApiCall;
+use super::engines::Engines;
+use super::{keeps_replicas, plan_of};
 use crate::context::Context;
 use crate::failure::Failure;
 use crate::jobs::job_file::JobFile;
@@ -25,8 +25,8 @@ use crate::model::name::JobId;
 use crate::model::policy::images;
 use crate::observe::status::fetch;
 use crate::output::format::printable;
+use crate::output::warn;
 use crate::view::job::PinnedImage;
-use crate::view::node::NodeRow;
 use crate::view::plan::JobPlan;
 
 const UNCHANGED: &str = "no job was changed";
@@ -56,8 +56,7 @@ struct BuiltImage {
     is_of_workflow: bool,
     /// A node asks the registry even if it has the image.
     is_pulled: bool,
-    /// The cluster's only engine has built it, and runs it as it is.
-    is_in_only_engine: bool,
+    engines: Engines,
 }
 
 /// Why a job may not run a built image.
@@ -89,7 +88,7 @@ pub(super) async fn check_builds(
 ) -> Result<BuiltImages, Failure> {
     let mut built = Vec::new();
     for spec in submission.files.iter().flat_map(|file| &file.jobs) {
-        if spec.kind == (JobKind::Service { replicas: 0 }) {
+        if runs_nothing(spec) {
             continue;
         }
         for name in images(spec).into_iter().filter(|name| names.contains(&normalized(name))) {
@@ -123,7 +122,9 @@ pub(super) async fn check_builds(
                 }
                 None if keeps_replicas(plan) => {
                     let is_pinned = image.check_pins(&fetch(&image.job, context).await?.images);
-                    image.is_on_nodes = is_pinned == Ok(true) && starts_nothing(plan);
+                    image.is_on_nodes = is_pinned == Ok(true)
+                        && plan.placements.is_empty()
+                        && plan.unplaced.is_none();
                     is_pinned.map(drop)
                 }
                 _ => Ok(()),
@@ -134,28 +135,18 @@ pub(super) async fn check_builds(
     Ok(BuiltImages(built))
 }
 
+/// A job whose number of replicas is set elsewhere keeps its replicas, whatever its file says.
+fn runs_nothing(spec: &JobSpec) -> bool {
+    matches!(spec.kind, JobKind::Service { replicas: 0 })
+        && spec.autoscale.is_none()
+        && spec.replicas_owner.is_none()
+}
+
 fn is_pulled(spec: &JobSpec, name: &str, pull: bool) -> bool {
     let mut all = spec.all_tasks().filter_map(|task| task.image());
     all.any(|(own, policy)| {
         own == name && (policy == PullPolicy::Always || (pull && policy != PullPolicy::Never))
     })
-}
-
-/// Whether the cluster has one engine, with the host name and version of the local one.
-async fn has_only_local_engine(context: &Context) -> bool {
-    let Ok(mut nodes) = context.client.list::<NodeRow>(ApiCall::get(["nodes"])).await else {
-        return false;
-    };
-    nodes.retain(|node| node.runtimes.iter().any(|runtime| runtime == "docker"));
-    let [only] = nodes.as_slice() else { return false };
-    let version = docker(&["version", "--format", "{{.Server.Version}}"]).await;
-    let host = match docker(&["info", "--format", "{{.Name}}"]).await {
-        Some(name) if name != "docker-desktop" => name,
-        // Podman names no host, and Docker Desktop its virtual machine.
-        _ => rustix::system::uname().nodename().to_string_lossy().into_owned(),
-    };
-    only.attributes.get("hostname") == Some(&host)
-        && version.is_some_and(|version| only.attributes.get("docker.version") == Some(&version))
 }
 
 /// A plan completes no batch job, and so has no nodes for the jobs that wait for one. This one has;
@@ -187,10 +178,10 @@ impl BuiltImages {
         if self.0.is_empty() || (self.are_on_nodes() && !detach) {
             return Ok(());
         }
-        let is_local = has_only_local_engine(context).await;
+        let engines = Engines::find(context).await;
         for image in &mut self.0 {
-            image.is_in_only_engine = is_local && !image.is_pulled;
-            if image.needs_pin() && !image.can_confirm(detach) {
+            image.engines = engines;
+            if !image.is_on_nodes && !image.may_be_in_only_engine() && !image.can_confirm(detach) {
                 return Err(image.failure(&image.unchecked(detach), UNCHANGED));
             }
         }
@@ -202,8 +193,7 @@ impl BuiltImages {
         let result = if detach { "the job is submitted" } else { "the job is up" };
         let deadline = Instant::now() + PIN_TIMEOUT;
         for image in &self.0 {
-            let is_certain = image.is_on_nodes && image.is_in_only_engine;
-            let has_pin_soon = !detach || !(is_certain || image.planned_nodes.is_empty());
+            let has_pin_soon = !detach || !(image.is_certain() || image.planned_nodes.is_empty());
             let mut is_pinned = false;
             if has_pin_soon && !image.is_of_workflow {
                 loop {
@@ -215,8 +205,25 @@ impl BuiltImages {
                     sleep(POLL_INTERVAL).await;
                 }
             }
-            if image.needs_pin() && !is_pinned {
-                return Err(image.failure(&image.unchecked(detach), result));
+            if is_pinned || image.is_on_nodes || image.is_certain() {
+                continue;
+            }
+            // The submission may have started the first container.
+            let engines = if image.may_be_in_only_engine() {
+                Engines::find(context).await
+            } else {
+                Engines::Unknown
+            };
+            match engines {
+                Engines::Local => {}
+                Engines::Alike => warn(&printable(&format!(
+                    "job {}: image {} is not checked on the only node, whose engine is taken for \
+                     the local one because it has the same host name and version",
+                    image.job, image.name
+                ))),
+                Engines::Other | Engines::Unknown => {
+                    return Err(image.failure(&image.unchecked(detach), result));
+                }
             }
         }
         Ok(())
@@ -252,7 +259,7 @@ impl BuiltImage {
             keeps_replicas: false,
             is_of_workflow: false,
             is_pulled: false,
-            is_in_only_engine: false,
+            engines: Engines::Unknown,
         }
     }
 
@@ -262,8 +269,18 @@ impl BuiltImage {
         !self.is_of_workflow && (!detach || (self.planned_nodes.len() == 1 && !self.keeps_replicas))
     }
 
-    fn needs_pin(&self) -> bool {
-        !(self.is_on_nodes || self.is_in_only_engine)
+    /// Whether the cluster's only engine can be the one that has built it, and runs it as it is.
+    fn may_be_in_only_engine(&self) -> bool {
+        !self.is_pulled && matches!(self.engines, Engines::Local | Engines::Alike)
+    }
+
+    /// Whether the job gets the image wherever it is placed.
+    fn is_certain(&self) -> bool {
+        match self.engines {
+            Engines::Unknown => false,
+            Engines::Other | Engines::Alike => self.is_on_nodes,
+            Engines::Local => self.is_on_nodes || !self.is_pulled,
+        }
     }
 
     fn unchecked(&self, detach: bool) -> Mismatch {
@@ -389,8 +406,11 @@ mod tests {
         let unplaced = BuiltImages(vec![built()]);
         let failure = unplaced.confirm(true, &context).await.unwrap_err();
         assert!(failure.message.contains("can't check"), "{failure}");
-        let on_builder = BuiltImages(vec![BuiltImage { is_in_only_engine: true, ..built() }]);
+        let on_builder = BuiltImages(vec![BuiltImage { engines: Engines::Local, ..built() }]);
         on_builder.confirm(true, &context).await.unwrap();
+        // With one engine, `--detach` waits for no pin.
+        assert!(BuiltImage { engines: Engines::Other, is_on_nodes: true, ..built() }.is_certain());
+        assert!(!BuiltImage { engines: Engines::Alike, ..built() }.is_certain());
 
         let mut image = built();
         assert!(image.can_confirm(false) && !image.can_confirm(true));
@@ -400,6 +420,15 @@ mod tests {
             assert_eq!(image.can_confirm(true), expected);
         }
         assert!(!BuiltImage { is_of_workflow: true, ..built() }.can_confirm(false));
+    }
+
+    #[test]
+    fn a_job_without_replicas_is_checked_if_it_can_keep_some() {
+        for (keys, expected) in [("", true), ("replicas_owner: keda", false)] {
+            let text = format!("job: app\nimage: a\nreplicas: 0\n{keys}");
+            let jobs = crate::jobfile::read(&text, crate::jobfile::Format::Yaml).unwrap();
+            assert_eq!(runs_nothing(&jobs[0]), expected, "{keys}");
+        }
     }
 
     #[test]

@@ -3,16 +3,16 @@
 //! A file of this machine must not be a directory there, so its mount is guarded. From format 5 on,
 //! `bind.file` does that, and restarts nothing. In any format, the `create_host_path` of a mount can
 //! be the path itself, so that nothing is created; that restarts the job, and so waits for a version
-//! that starts a replica. Unlike a mount without that key, a writable one still keeps its replica on
-//! its node.
+//! that replaces the replicas anyway, or adds a node. Unlike a mount without that key, a writable one
+//! still keeps its replica on its node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use serde_json::Value;
 
 use super::send::is_later_server;
-use super::{plan_of, spec_of, starts_nothing};
+use super::{keeps_replicas, plan_of, spec_of};
 use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::Failure;
@@ -25,7 +25,7 @@ use crate::model::name::JobId;
 use crate::observe::cp::is_directory;
 use crate::observe::status::exists;
 use crate::output::format::printable;
-use crate::output::warn;
+use crate::output::{note, warn};
 use crate::target::ProjectFlag;
 use crate::view::allocation::{AllocationRow, AllocationState};
 use crate::view::plan::JobPlan;
@@ -149,12 +149,12 @@ pub(crate) async fn guard_files(
             let creates_nothing = created_nothing || mount.is_none();
             if !was_file {
                 if let Some(old) = mount.and_then(|mount| mount["target"].as_str()) {
-                    file(old).check_replicas("nothing was changed", context).await?;
+                    let nodes = file(old).check_replicas("nothing was changed", context).await?;
+                    if !creates_nothing {
+                        unguarded.push((file(target), nodes));
+                    }
                 }
                 unchecked.push(file(target));
-                if !creates_nothing {
-                    unguarded.push((id.clone(), path.to_owned()));
-                }
             }
             let guard = FileGuard { is_file: true, creates_nothing };
             guards.insert((id.clone(), path.to_owned()), guard);
@@ -170,10 +170,11 @@ pub(crate) async fn guard_files(
     Ok(unchecked)
 }
 
-/// Guards the mounts of stored jobs in a cluster that drops `bind.file`.
+/// Guards the mounts of stored jobs in a cluster that drops `bind.file`. Each comes with the nodes on
+/// which its job runs.
 async fn guard_stored_mounts(
     files: &mut [JobFile],
-    mounts: Vec<(JobId, String)>,
+    mounts: Vec<(FileMount, BTreeSet<String>)>,
     project: &ProjectFlag,
     context: &Context,
 ) -> Result<(), Failure> {
@@ -189,25 +190,34 @@ async fn guard_stored_mounts(
     let plans = match submission.plan(context).await {
         Ok(plan) => plan.jobs,
         Err(failure) if failure.retryable => return Err(failure),
-        // A push may yet make the jobs acceptable.
-        Err(_) => Vec::new(),
+        // Only a push can make the jobs acceptable, and a cluster that takes one keeps `bind.file`.
+        Err(_) => return Ok(()),
     };
     let mut guards = FileGuards::new();
-    for (id, path) in mounts {
-        match plan_of(&plans, &id) {
-            Some(plan) if adds_file_key(plan) => {}
-            Some(plan) if starts_nothing(plan) => warn(&printable(&format!(
-                "job {id}: {path} is a file here, but a node that lacks it would create a directory; \
-                 to prevent that, upgrade all servers and run the file again, or run it after: orch \
-                 stop {id}"
-            ))),
-            _ => {
-                guards.insert((id, path), FileGuard { is_file: false, creates_nothing: true });
+    for (FileMount { job: id, path, .. }, nodes) in mounts {
+        let Some(plan) = plan_of(&plans, &id).filter(|plan| !adds_file_key(plan)) else { continue };
+        if keeps_replicas(plan) {
+            let what = format!(
+                "job {id}: {path} is a file here, but a node that lacks it would create a directory"
+            );
+            if !adds_node(plan, &nodes) {
+                warn(&printable(&format!(
+                    "{what}; to prevent that, upgrade all servers and run the file again, or run it \
+                     after: orch stop {id}"
+                )));
+                continue;
             }
+            note(&printable(&format!("{what}; to prevent that, all replicas are replaced")));
         }
+        guards.insert((id, path), FileGuard { is_file: false, creates_nothing: true });
     }
     add_guards(files, &guards);
     Ok(())
+}
+
+/// Whether a changed job gets a replica on another node than these.
+fn adds_node(plan: &JobPlan, nodes: &BTreeSet<String>) -> bool {
+    plan.action != "none" && plan.placements.iter().any(|one| !nodes.contains(&one.node))
 }
 
 fn adds_file_key(plan: &JobPlan) -> bool {
@@ -217,12 +227,12 @@ fn adds_file_key(plan: &JobPlan) -> bool {
 
 impl FileMount {
     /// Fails if running replicas have a directory in place of the file. Where that can't be seen, the
-    /// agent refuses their next start.
+    /// agent refuses their next start. Returns their nodes.
     pub(crate) async fn check_replicas(
         &self,
         result: &str,
         context: &Context,
-    ) -> Result<(), Failure> {
+    ) -> Result<BTreeSet<String>, Failure> {
         let Self { job: id, path, target } = self;
         let query = ListAllocations {
             project: Some(id.project.to_string()),
@@ -235,6 +245,7 @@ impl FileMount {
         rows.retain(|row| row.state == AllocationState::Running);
         rows.sort_by(|one, other| one.node.cmp(&other.node));
         rows.dedup_by(|one, other| one.node == other.node);
+        let mut nodes = BTreeSet::new();
         for row in rows {
             let Some((alloc, node)) = row.id.zip(row.node) else { continue };
             if is_directory(alloc, target, context).await {
@@ -244,8 +255,9 @@ impl FileMount {
                      --send-files; {result}"
                 )));
             }
+            nodes.insert(node);
         }
-        Ok(())
+        Ok(nodes)
     }
 }
 
@@ -269,15 +281,13 @@ mod tests {
             plan.as_object_mut().unwrap().extend(keys.as_object().unwrap().clone());
             serde_json::from_value::<JobPlan>(plan).unwrap()
         };
-        let placements = json!([{ "job": "a", "index": 1, "node": "n2", "ports": {} }]);
-        for (keys, expected) in [
-            (json!({}), true),
-            (json!({ "action": "update", "in_place": true }), true),
-            (json!({ "action": "update", "in_place": true, "placements": placements }), false),
-            (json!({ "action": "update" }), false),
-            (json!({ "action": "start" }), false),
-        ] {
-            assert_eq!(starts_nothing(&plan(keys.clone())), expected, "{keys}");
+        let nodes = BTreeSet::from(["n1".to_owned()]);
+        for (action, node, expected) in
+            [("update", "n2", true), ("update", "n1", false), ("none", "n2", false)]
+        {
+            let placements = json!([{ "job": "a", "index": 1, "node": node, "ports": {} }]);
+            let scaled = plan(json!({ "action": action, "placements": placements }));
+            assert_eq!(adds_node(&scaled, &nodes), expected, "{action} on {node}");
         }
         for is_file in [false, true] {
             let after = json!(["data:/d", { "source": "/a", "bind": { "file": is_file } }]);
