@@ -256,7 +256,7 @@ fn all_checks_of_a_task_must_pass() {
     wait_until("the second check to fail", LONG, || {
         let rows = cluster.allocations("web")?;
         let message = rows.first().map(|row| row["message"].to_string()).unwrap_or_default();
-        if message.contains("test … exited") { Ok(()) } else { Err(format!("{rows:?}")) }
+        if message.contains("test -e") { Ok(()) } else { Err(format!("{rows:?}")) }
     });
     assert_eq!(cluster.ps("web")[0]["ready"], false);
     fs::write(&flag, "").unwrap();

@@ -4,6 +4,7 @@
 //!
 //! Only texts are replaced, so a document keeps its shape. Never changes a stored job.
 
+mod output;
 mod patterns;
 
 use std::borrow::Cow;
@@ -14,7 +15,7 @@ use std::ops::Range;
 use serde_json::Value;
 
 use self::patterns::{CommandScanner, login_password_start};
-use crate::model::job::{JobSpec, TaskSpec};
+use crate::model::job::{JobSpec, Probe, TaskSpec};
 use crate::model::secret_template::PLACEHOLDER;
 use crate::model::workflow::WebhookTarget;
 
@@ -78,7 +79,7 @@ pub struct Passwords {
 }
 
 impl Passwords {
-    /// Those in the variables, commands and labels of these jobs.
+    /// Those in the variables, commands, checks and labels of these jobs.
     pub fn of<'s>(jobs: impl IntoIterator<Item = &'s JobSpec>) -> Self {
         let mut all = Self::default();
         // The versions of a job have most values in common.
@@ -94,9 +95,13 @@ impl Passwords {
                 for (name, value) in job.labels.iter().chain(&task.labels) {
                     own.add(label_kind(name, value), value);
                 }
-                let mut scanner = CommandScanner::default();
-                for word in task.entrypoint.iter().flatten().chain(&task.command) {
-                    own.add(word_kind(&mut scanner, word), word);
+                own.add_command(task.entrypoint.iter().flatten().chain(&task.command));
+                for check in task.checks() {
+                    match &check.probe {
+                        Probe::Command { command } => own.add_command(command),
+                        Probe::Http { path, .. } => own.add(TextKind::Command, path),
+                        Probe::Tcp { .. } | Probe::Grpc { .. } => {}
+                    }
                 }
                 own.names.extend(own.values.iter().filter(|one| is_name(job, task, one)).cloned());
                 all.include(&own);
@@ -183,6 +188,13 @@ impl Passwords {
             || self.values.iter().any(|one| one.contains('$') && !is_reference(one))
     }
 
+    fn add_command<'w>(&mut self, words: impl IntoIterator<Item = &'w String>) {
+        let mut scanner = CommandScanner::default();
+        for word in words {
+            self.add(word_kind(&mut scanner, word), word);
+        }
+    }
+
     fn add(&mut self, kind: TextKind, text: &str) {
         let text = masked(text);
         let found = match kind {
@@ -218,10 +230,7 @@ impl Passwords {
                 [in_text(&masked), known(1), Vec::from_iter(once(start..masked.len()))].concat()
             }
             TextKind::Path => [in_text(&masked), known(LONG_BYTES)].concat(),
-            TextKind::Output => {
-                let is_boundary = |letter: char| !letter.is_alphanumeric();
-                [in_urls(&masked), self.occurrences(&masked, 1, is_boundary)].concat()
-            }
+            TextKind::Output => self.in_output(&masked),
         };
         if ranges.is_empty() {
             return;

@@ -381,6 +381,18 @@ impl Reason {
         }
     }
 
+    /// Whether it can have a text from an agent's report, such as the output of a check.
+    pub fn quotes_report(&self) -> bool {
+        match self {
+            Self::Text(text) => !text.is_empty(),
+            Self::Reported { .. }
+            | Self::TaskExited { .. }
+            | Self::TaskFailed { .. }
+            | Self::NoProgress { .. } => true,
+            _ => self.has_report_in_cause(),
+        }
+    }
+
     /// Whether it is the end of a step or run that has failed.
     pub fn is_failure(&self) -> bool {
         matches!(

@@ -32,6 +32,7 @@ use crate::limits::{API_PAGE_ROWS, API_PAGE_ROWS_MAX, EVENT_QUEUE_MAX};
 use crate::model::name::{JobId, NodeName};
 use crate::model::time::Timestamp;
 use crate::query::event::EventFilter;
+use crate::query::passwords::{ReportRedactor, may_see_event};
 use crate::state::query::EventsGone;
 use crate::state::{EventRecord, State as ClusterState};
 
@@ -97,7 +98,7 @@ pub(super) async fn events(
         _ => since(&query, &headers)?,
     };
     if query.follow == Some(false) {
-        return Ok(page(&context, filter, since, &query).await?);
+        return Ok(page(&context, caller, filter, since, &query).await?);
     }
     let of_pages = [
         ("limit", query.limit.is_some()),
@@ -130,6 +131,8 @@ pub(super) async fn events(
         views,
         since,
         filter,
+        caller,
+        redactor: ReportRedactor::default(),
         stop: context.stop.clone(),
         batch: Vec::new().into_iter(),
         _slot: slot,
@@ -184,8 +187,24 @@ fn ahead_problem(since: u64, last: u64) -> Problem {
     Problem { oldest_index, ..Problem::new(StatusCode::GONE, "events_gone", detail) }
 }
 
+/// The row of an event that passes the filter, as a caller may see it.
+fn select(
+    filter: &EventFilter,
+    caller: &Caller,
+    state: &ClusterState,
+    redactor: &mut ReportRedactor,
+    record: &EventRecord,
+) -> Option<EventRow> {
+    filter.select(record, |message| {
+        if !message.is_empty() && !may_see_event(caller, &record.event) {
+            redactor.hide_of_event(state, record, message);
+        }
+    })
+}
+
 async fn page(
     context: &Context,
+    caller: Caller,
     filter: EventFilter,
     since: Option<u64>,
     query: &EventsQuery,
@@ -222,7 +241,9 @@ async fn page(
     let mut page = EventPage { items: Vec::new(), next_since: since, earlier: 0, kept_since };
     let before = query.before;
     let is_last = query.last;
+    let state = view.state.clone();
     let fill = move || {
+        let mut redactor = ReportRedactor::default();
         let mut rows = VecDeque::new();
         for record in records {
             if rows.len() == limit && !is_last || before.is_some_and(|index| record.index >= index)
@@ -231,7 +252,7 @@ async fn page(
             }
             page.next_since = record.index;
             if until.is_none_or(|until| record.at <= until.0) {
-                rows.extend(filter.select(&record));
+                rows.extend(select(&filter, &caller, &state, &mut redactor, &record));
             }
             if rows.len() > limit {
                 rows.pop_front();
@@ -251,6 +272,8 @@ struct EventReader {
     views: watch::Receiver<View>,
     since: u64,
     filter: EventFilter,
+    caller: Caller,
+    redactor: ReportRedactor,
     stop: CancellationToken,
     batch: std::vec::IntoIter<Arc<EventRecord>>,
     _slot: StreamSlot,
@@ -280,10 +303,13 @@ impl EventReader {
         loop {
             for record in self.batch.by_ref() {
                 self.since = record.index;
-                if let Some(row) = self.filter.select(&record) {
+                let state = self.views.borrow().state.clone();
+                let row = select(&self.filter, &self.caller, &state, &mut self.redactor, &record);
+                if let Some(row) = row {
                     return Ok(row);
                 }
             }
+            self.redactor = ReportRedactor::default();
             self.batch = self.wait_for_more().await?.into_iter();
         }
     }

@@ -144,7 +144,10 @@ fn put(
     if before.is_none() && !may_create {
         return Err(MarathonError::unknown("App", id, None));
     }
-    let sent = with_dependencies_in(restore_hidden(draft.catalog, id, sent)?, id::ROOT);
+    let sent = with_dependencies_in(
+        restore_hidden(draft.catalog, id, sent, &mut draft.warnings),
+        id::ROOT,
+    );
     draft.edit(
         id,
         AppEdit::Put(AppDocument::from_request(id, App, sent, before.as_ref(), partial)),

@@ -28,7 +28,9 @@ use crate::model::access::Verb;
 use crate::model::allocation::{AllocStatus, Health, ReportKind};
 use crate::model::marathon::{self, DefinitionKind, DeploymentPlan, FormerVersion, PlanAction};
 use crate::model::name::{AllocId, JobId, ProjectName};
+use crate::model::reason::Reason;
 use crate::model::time::Timestamp;
+use crate::query::passwords::{ReportRedactor, may_see_event};
 use crate::state::marathon::PlanRecord;
 use crate::state::{
     AllocChange, DeploymentChange, Event, EventRecord, Job, JobChange, PlanEvent, State,
@@ -49,6 +51,7 @@ pub(super) async fn stream(call: MarathonCall) -> MarathonResult {
         ids: BTreeMap::new(),
         ended: BTreeSet::new(),
         tasks: BTreeMap::new(),
+        redactor: ReportRedactor::default(),
         at: call.context().consensus.state_time(),
         call,
         _slot,
@@ -86,6 +89,7 @@ struct MarathonEventReader {
     /// The jobs in `ids` whose termination was sent.
     ended: BTreeSet<JobId>,
     tasks: BTreeMap<AllocId, SentTaskState>,
+    redactor: ReportRedactor,
     /// The time of the event that is being translated.
     at: Timestamp,
     _slot: StreamSlot,
@@ -100,7 +104,7 @@ impl MarathonEventReader {
             }
             if let Some(record) = self.records.pop_front() {
                 self.at = record.at;
-                self.handle_event(&record.event)?;
+                self.handle_event(&record)?;
                 tokio::task::consume_budget().await;
                 continue;
             }
@@ -111,6 +115,7 @@ impl MarathonEventReader {
                 view = self.views.wait_for(|view| view.state.last_event() > seen) => view.ok()?.state.clone(),
             };
             self.records = state.events_after(seen).ok()?.into();
+            self.redactor = ReportRedactor::default();
             self.before = std::mem::replace(&mut self.state, state);
             if self.records.iter().any(|record| matches!(record.event, Event::JobChanged { .. })) {
                 self.find_ids();
@@ -144,9 +149,19 @@ impl MarathonEventReader {
         Some((self.ids.get(job)?.clone(), self.state.job(job).or(self.before.job(job))?.clone()))
     }
 
+    /// The message of an event as the client may see it.
+    fn sentence(&mut self, record: &EventRecord, reason: &Reason) -> String {
+        let mut text = reason.sentence();
+        if reason.quotes_report() && !may_see_event(&self.call.caller, &record.event) {
+            self.redactor.hide_of_event(&self.state, record, &mut text);
+        }
+        text
+    }
+
     /// Translates an event. None if the stream ends: after a restore, the client's state is
     /// outdated.
-    fn handle_event(&mut self, event: &Event) -> Option<()> {
+    fn handle_event(&mut self, event_record: &EventRecord) -> Option<()> {
+        let event = &event_record.event;
         match event {
             Event::Restored => return None,
             Event::PlanChanged { plan, change, step, message } => {
@@ -156,12 +171,19 @@ impl MarathonEventReader {
                     record.filter(|one| is_visible(&one.plan, |of| self.sees(of))).cloned()
                 {
                     let id = plans::id(self.state.cluster_id(), *plan);
-                    self.emit_plan_event(&id, &record, *change, *step, &message.sentence());
+                    let message = self.sentence(event_record, message);
+                    self.emit_plan_event(&id, &record, *change, *step, &message);
                 }
             }
-            Event::DeploymentChanged { .. } => drop(self.emit_native_deployment(event)),
+            Event::DeploymentChanged { message, .. } => {
+                let message = self.sentence(event_record, message);
+                self.emit_native_deployment(event, &message);
+            }
             Event::AllocChanged { change: AllocChange::Exited | AllocChange::OomKill, .. } => {}
-            Event::AllocChanged { .. } => drop(self.emit_alloc_events(event)),
+            Event::AllocChanged { message, .. } => {
+                let message = self.sentence(event_record, message);
+                self.emit_alloc_events(event, &message);
+            }
             Event::JobChanged { job, change: JobChange::Purged, .. } => {
                 self.terminated(job);
                 self.ended.remove(job);
@@ -322,8 +344,8 @@ impl MarathonEventReader {
     }
 
     /// A deployment that was started in orch is a plan with one step.
-    fn emit_native_deployment(&mut self, event: &Event) -> Option<()> {
-        let Event::DeploymentChanged { deployment, job, version, change, message } = event else {
+    fn emit_native_deployment(&mut self, event: &Event, message: &str) -> Option<()> {
+        let Event::DeploymentChanged { deployment, job, version, change, .. } = event else {
             return None;
         };
         let (app, job) = self.job(job)?;
@@ -340,12 +362,11 @@ impl MarathonEventReader {
             _ => &[],
         };
         let id = plans::native_id(self.state.cluster_id(), *deployment);
-        let message = &message.sentence();
         changes.iter().for_each(|change| self.emit_plan_event(&id, &record, *change, 0, message));
         Some(())
     }
 
-    fn emit_alloc_events(&mut self, event: &Event) -> Option<()> {
+    fn emit_alloc_events(&mut self, event: &Event, sentence: &str) -> Option<()> {
         let Event::AllocChanged { alloc, job, change, status, health, message, .. } = event else {
             return None;
         };
@@ -367,11 +388,10 @@ impl MarathonEventReader {
             }
             kind => kind == Some(ReportKind::KilledByCheck),
         };
-        let message = &message.sentence();
         if is_app && !sent.is_killed && is_killed {
             self.health(&task, &job, false, &mut sent);
             let more =
-                json!({ "reason": message, "host": task.host(), "slaveId": task.alloc.node });
+                json!({ "reason": sentence, "host": task.host(), "slaveId": task.alloc.node });
             self.emit("unhealthy_instance_kill_event", || with_task_fields(&task, more));
             sent.is_killed = true;
         }
@@ -387,7 +407,7 @@ impl MarathonEventReader {
         let exit =
             if sent.is_killed { state_names(AllocStatus::Stopped) } else { task.exit_state() };
         if is_restarted {
-            self.status(&task, exit.0, exit.1, message);
+            self.status(&task, exit.0, exit.1, sentence);
             sent = SentTaskState { restarts: task.alloc.restarts(), ..SentTaskState::default() };
             task = latest;
         }
@@ -399,7 +419,7 @@ impl MarathonEventReader {
             _ => is_restarted.then(|| state_names(*status)),
         };
         if let Some((state, condition)) = now {
-            self.status(&task, state, condition, message);
+            self.status(&task, state, condition, sentence);
         }
         if status.ended() || *change == AllocChange::Removed {
             return None;

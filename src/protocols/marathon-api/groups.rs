@@ -347,7 +347,8 @@ fn put_one(
             let id = own_id(&member, group)?;
             within(&id, listed)?;
             let before = draft.catalog.any(&id).map(|known| known.form());
-            let member = super::passwords::restore_hidden(draft.catalog, &id, member)?;
+            let member =
+                super::passwords::restore_hidden(draft.catalog, &id, member, &mut draft.warnings);
             let member = with_dependencies_in(member, group);
             draft.edit(
                 &id,

@@ -5,11 +5,10 @@ use std::sync::Arc;
 use serde_json::{Map, Value};
 
 use super::catalog::AppCatalog;
-use super::reply::MarathonError;
 use crate::control::Caller;
 use crate::model::job::JobSpec;
 use crate::model::marathon::Declaration;
-use crate::query::passwords::{hidden_fields, hide, may_see, require_permission};
+use crate::query::passwords::{hidden_fields, hide, may_see};
 use crate::state::State;
 
 /// The definition of `spec` as a caller may see it.
@@ -27,27 +26,36 @@ pub(super) fn shown(
     Arc::new(Declaration { json, ..(**declared).clone() })
 }
 
-/// Lets a caller that may only scale an app send back what it has read. Any other value for a hidden
-/// field is refused, even the right one: the answer would confirm a guess.
+/// Lets a caller that may only scale an app send all of it, with or without the real passwords. Its
+/// hidden fields keep their stored values whatever it sends, so that no answer confirms a guess.
 pub(super) fn restore_hidden(
     catalog: &AppCatalog<'_>,
     id: &str,
     sent: Map<String, Value>,
-) -> Result<Map<String, Value>, MarathonError> {
-    let caller = catalog.caller;
-    let Some(known) = catalog.any(id).filter(|known| !may_see(caller, known.job_id)) else {
-        return Ok(sent);
+    warnings: &mut Vec<String>,
+) -> Map<String, Value> {
+    let Some(known) = catalog.any(id).filter(|known| !may_see(catalog.caller, known.job_id)) else {
+        return sent;
     };
     let form = known.form();
     let whole = form.json();
     let shown = hide(catalog.state, known.job.spec(), whole.clone());
     let mut sent = Value::Object(sent);
+    let mut ignored = Vec::new();
     for field in hidden_fields(whole, &shown) {
         let Some(own) = sent.pointer_mut(&field).filter(|own| !own.is_null()) else { continue };
+        let stored = whole.pointer(&field).cloned().unwrap_or_default();
         if shown.pointer(&field) != Some(&*own) {
-            require_permission(caller, known.job_id)?;
+            ignored.push(field);
         }
-        *own = whole.pointer(&field).cloned().unwrap_or_default();
+        *own = stored;
     }
-    Ok(sent.as_object().cloned().unwrap_or_default())
+    if !ignored.is_empty() {
+        let fields = ignored.join(", ");
+        warnings.push(format!(
+            "{id}: fields with passwords were ignored, and keep their values ({fields}); to change \
+             them, use a token with write:job"
+        ));
+    }
+    sent.as_object().cloned().unwrap_or_default()
 }

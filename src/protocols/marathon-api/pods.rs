@@ -84,7 +84,7 @@ pub(super) async fn put(call: MarathonCall, named: Option<String>) -> MarathonRe
             }
             _ => {}
         }
-        let sent = restore_hidden(draft.catalog, &id, sent)?;
+        let sent = restore_hidden(draft.catalog, &id, sent, &mut draft.warnings);
         let form = AppDocument::from_request(&id, Pod, sent, None, false);
         let stays = known.map(|known| (draft.catalog.shown(&known.current()), known.instances()));
         draft

@@ -11,6 +11,8 @@ use serde_json::{Value, json};
 use super::call::MarathonCall;
 use super::catalog::{AppCatalog, AppEntry};
 use crate::model::marathon::{Declaration, DefinitionKind};
+use crate::query::passwords::ReportRedactor;
+use crate::state::State;
 use crate::view::time::Time;
 
 #[derive(Debug, Default)]
@@ -45,8 +47,15 @@ impl JsonWriter {
         self.raw("]");
     }
 
-    pub(super) fn task(&mut self, task: &MarathonTaskView<'_>) {
-        task.write(&mut self.0);
+    pub(super) fn task(
+        &mut self,
+        state: &State,
+        redactor: &mut ReportRedactor,
+        task: &MarathonTaskView<'_>,
+    ) {
+        let mut cause = task.cause().map(str::to_owned);
+        redactor.hide_of_alloc(state, task.alloc, &mut cause);
+        task.write(&mut self.0, cause.as_deref());
     }
 
     /// An object with one field.
@@ -110,16 +119,20 @@ impl JsonWriter {
         if embed.readiness {
             self.field("readinessCheckResults", &readiness(catalog, entry));
         }
+        let mut redactor = ReportRedactor::default();
         if embed.tasks {
             self.raw(",\"tasks\":");
-            self.list(&tasks, Self::task);
+            self.list(&tasks, |out, task| out.task(catalog.state, &mut redactor, task));
         }
         if embed.failure {
             let failures = catalog
                 .state
                 .allocs_of(entry.job_id)
-                .filter_map(|alloc| entry.task(alloc, &ports).failure());
-            if let Some((_, last)) = failures.max_by_key(|(at, _)| *at) {
+                .filter_map(|alloc| Some((entry.task(alloc, &ports).failure()?, alloc)));
+            if let Some(((_, mut last), alloc)) = failures.max_by_key(|((at, _), _)| *at) {
+                if let Value::String(message) = &mut last["message"] {
+                    redactor.hide_of_alloc(catalog.state, alloc, [message]);
+                }
                 self.field("lastTaskFailure", &last);
             }
         }

@@ -15,10 +15,15 @@ use super::reply::{MarathonError, MarathonResult, raw_json, with_warnings};
 use crate::model::access::Verb;
 use crate::model::marathon::{DefinitionKind, safe_path};
 use crate::model::name::AllocId;
+use crate::query::passwords::ReportRedactor;
 use crate::state::marathon::MarathonChange;
 
 /// The tasks of these apps as JSON, or as text if the client asks for that.
-fn list_response<'c>(call: &MarathonCall, apps: impl Iterator<Item = AppEntry<'c>>) -> Response {
+fn list_response<'c>(
+    call: &MarathonCall,
+    catalog: &AppCatalog<'_>,
+    apps: impl Iterator<Item = AppEntry<'c>>,
+) -> Response {
     if call.wants_text() {
         return endpoints(apps).into_response();
     }
@@ -30,8 +35,11 @@ fn list_response<'c>(call: &MarathonCall, apps: impl Iterator<Item = AppEntry<'c
     let apps: Vec<_> = apps.map(|app| (service_ports(app.job.spec()), app)).collect();
     let tasks: Vec<MarathonTaskView<'_>> =
         apps.iter().flat_map(|(ports, app)| app.tasks(ports)).collect();
+    let mut redactor = ReportRedactor::default();
     raw_json(JsonWriter::wrapped("tasks", |out| {
-        out.list(tasks.iter().filter(is_wanted), JsonWriter::task)
+        out.list(tasks.iter().filter(is_wanted), |out, task| {
+            out.task(catalog.state, &mut redactor, task)
+        })
     }))
 }
 
@@ -59,7 +67,8 @@ fn endpoints<'c>(apps: impl Iterator<Item = AppEntry<'c>>) -> String {
 }
 
 pub(super) async fn list(call: MarathonCall) -> MarathonResult {
-    call.read(|call, catalog| Ok(list_response(call, catalog.all(DefinitionKind::App)))).await
+    call.read(|call, catalog| Ok(list_response(call, catalog, catalog.all(DefinitionKind::App))))
+        .await
 }
 
 pub(super) async fn list_in(call: MarathonCall, group: String) -> MarathonResult {
@@ -67,6 +76,7 @@ pub(super) async fn list_in(call: MarathonCall, group: String) -> MarathonResult
         super::groups::must_exist(catalog, &group)?;
         Ok(list_response(
             call,
+            catalog,
             catalog.within(&group).filter(|one| one.kind() == DefinitionKind::App),
         ))
     })
@@ -75,7 +85,7 @@ pub(super) async fn list_in(call: MarathonCall, group: String) -> MarathonResult
 
 pub(super) async fn of_app(call: MarathonCall, id: String) -> MarathonResult {
     call.read(move |call, catalog| {
-        Ok(list_response(call, std::iter::once(catalog.get(&id, DefinitionKind::App)?)))
+        Ok(list_response(call, catalog, std::iter::once(catalog.get(&id, DefinitionKind::App)?)))
     })
     .await
 }
@@ -159,11 +169,12 @@ async fn kill(call: MarathonCall, victims: KillTargets) -> MarathonResult {
         let mut allocs = Vec::new();
         let mut shown = Vec::new();
         let mut has_data = false;
+        let mut redactor = ReportRedactor::default();
         victims.find(call, catalog, |app, tasks| {
             has_data |= app.job.spec().has_local_data();
             for task in tasks {
                 let mut out = JsonWriter::default();
-                out.task(task);
+                out.task(catalog.state, &mut redactor, task);
                 allocs.push(task.alloc.id);
                 shown.push(out.0);
             }

@@ -11,6 +11,7 @@ use crate::planner::dependencies::waits_for;
 use crate::planner::scheduler::{
     PlacementExplanation, explain, explain_replica, refusal_when_empty,
 };
+use crate::query::passwords::ReportRedactor;
 use crate::state::{Job, State};
 use crate::view::allocation::{
     AllocationRow, AllocationState, AllocationStatus, CheckRow, CheckRowKind, NoteRow, TaskRow,
@@ -183,17 +184,19 @@ pub struct RowBuilder<'s> {
     state: &'s State,
     /// Why nodes can't take replicas of a job, and how many may be placed now.
     explained: BTreeMap<JobId, (PlacementExplanation, usize)>,
+    redactor: ReportRedactor,
 }
 
 impl<'s> RowBuilder<'s> {
     pub fn new(state: &'s State) -> Self {
-        Self { state, explained: BTreeMap::new() }
+        Self { state, explained: BTreeMap::new(), redactor: ReportRedactor::default() }
     }
 
     /// The entry as a row; none if it no longer exists.
     pub fn row(&mut self, entry: &AllocationEntry) -> Option<AllocationRow> {
         if entry.key.alloc != NOT_PLACED {
-            return self.state.alloc(entry.key.alloc).map(|alloc| row(self.state, alloc));
+            let alloc = self.state.alloc(entry.key.alloc)?;
+            return Some(row(self.state, alloc, &mut self.redactor));
         }
         let job = self.state.job(&entry.key.job)?;
         let index = entry.key.index;
@@ -258,7 +261,7 @@ pub fn state_of(alloc: &Allocation) -> AllocationState {
 }
 
 /// An allocation as a row.
-pub fn row(state: &State, alloc: &Allocation) -> AllocationRow {
+pub fn row(state: &State, alloc: &Allocation, redactor: &mut ReportRedactor) -> AllocationRow {
     let mut ports: BTreeMap<_, _> =
         alloc.grant.ports.iter().map(|(name, port)| (name.to_string(), *port)).collect();
     let mut port_addresses = port_addresses(state, alloc);
@@ -269,6 +272,12 @@ pub fn row(state: &State, alloc: &Allocation) -> AllocationRow {
             port_addresses.insert(port.name.to_string(), endpoint.ip().to_string());
         }
     }
+    let mut message = message(alloc);
+    let mut checks: Vec<_> =
+        ordered_tasks(state, alloc).flat_map(|(name, task)| checks(name, task)).collect();
+    let texts = checks.iter_mut().map(|check| &mut check.message);
+    let texts = texts.chain(alloc.message.quotes_report().then_some(&mut message));
+    redactor.hide_of_alloc(state, alloc, texts);
     AllocationRow {
         project: alloc.job.project.to_string(),
         job: alloc.job.name.to_string(),
@@ -282,7 +291,7 @@ pub fn row(state: &State, alloc: &Allocation) -> AllocationRow {
         ready: alloc.available() && !alloc.has_exited(),
         gave_up: alloc.gave_up,
         moving: alloc.moving.as_ref().map(|to| to.reason.sentence()),
-        checks: ordered_tasks(state, alloc).flat_map(|(name, task)| checks(name, task)).collect(),
+        checks,
         container_id: ordered_tasks(state, alloc).find_map(|(_, task)| task.container_id.clone()),
         ports,
         address: state.node(&alloc.node).map(|node| node.address.clone()),
@@ -295,7 +304,7 @@ pub fn row(state: &State, alloc: &Allocation) -> AllocationRow {
             .filter(|total| *total > alloc.restarts() && !alloc.ended()),
         started_at: alloc.started_at().map(Into::into),
         created_at: Some(alloc.created_at.into()),
-        message: message(alloc),
+        message,
         reason_code: match alloc.desired {
             Desired::Stop(reason) => reason.reason_code(),
             Desired::Run if alloc.disconnected_at.is_some() => Some("disconnected".to_owned()),
@@ -337,8 +346,9 @@ pub(crate) fn ordered_tasks<'s>(
 
 /// The details of an allocation.
 pub fn status(state: &State, alloc: &Allocation) -> AllocationStatus {
-    AllocationStatus {
-        row: row(state, alloc),
+    let mut redactor = ReportRedactor::default();
+    let mut status = AllocationStatus {
+        row: row(state, alloc, &mut redactor),
         tasks: ordered_tasks(state, alloc)
             .map(|(name, task)| task_row(name.as_str(), task))
             .collect(),
@@ -361,7 +371,12 @@ pub fn status(state: &State, alloc: &Allocation) -> AllocationStatus {
                 reason_code: note.text.reason_code(),
             })
             .collect(),
-    }
+    };
+    let notes = status.notes.iter_mut().zip(&alloc.notes);
+    let notes = notes.filter(|(_, note)| note.text.quotes_report()).map(|(row, _)| &mut row.text);
+    let tasks = status.tasks.iter_mut().flat_map(|task| [&mut task.error, &mut task.output_tail]);
+    redactor.hide_of_alloc(state, alloc, notes.chain(tasks));
+    status
 }
 
 fn checks(name: &TaskName, task: &TaskState) -> Vec<CheckRow> {

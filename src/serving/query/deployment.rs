@@ -4,9 +4,11 @@ use crate::model::checks::UpdateStep;
 use crate::model::deployment::{Deployment, DeploymentStatus};
 use crate::model::job::{JobKind, JobSpec, UpdateStrategy};
 use crate::model::name::JobId;
+use crate::model::reason::Reason;
 use crate::model::time::Timestamp;
 use crate::planner::progress::{ProgressReport, progress};
 use crate::query::job::failures_of_version;
+use crate::query::passwords::ReportRedactor;
 use crate::state::{Job, State};
 use crate::view::deployment::{DeploymentProgress, DeploymentRow, DeploymentWait};
 use crate::view::reason::Render;
@@ -17,11 +19,19 @@ const SHOWN_WITH_JOB: usize = 3;
 /// Maximum number of failures that are shown with a deployment: usually all have the same cause.
 const FAILURES_SHOWN: usize = 3;
 
+/// The sentence of a deployment's reason, without passwords.
+pub(crate) fn sentence(state: &State, deployment: &Deployment, reason: &Reason) -> String {
+    let mut text = reason.sentence();
+    let quoted = reason.quotes_report().then_some(&mut text);
+    ReportRedactor::default().hide_of_version(state, &deployment.job, deployment.version, quoted);
+    text
+}
+
 /// A deployment as a row.
 pub fn row(state: &State, now: Timestamp, deployment: &Deployment) -> DeploymentRow {
     let job = state.job(&deployment.job);
     let newest = job.filter(|job| job.deployments.last() == Some(&deployment.id));
-    let progress = newest.map(|job| progress(state, now, job, deployment));
+    let mut progress = newest.map(|job| progress(state, now, job, deployment));
     let needs_promotion = newest
         .zip(progress.as_ref())
         .is_some_and(|(job, progress)| needs_promotion(state, job, deployment, progress));
@@ -29,6 +39,9 @@ pub fn row(state: &State, now: Timestamp, deployment: &Deployment) -> Deployment
         let mut later = state.deployments_of(job);
         later.find(|other| other.reverts == Some(deployment.id)).map(|other| other.id.to_string())
     });
+    let mut waits = progress.as_mut().and_then(|progress| progress.waits.take());
+    let what = waits.as_mut().map(|wait| &mut wait.what);
+    ReportRedactor::default().hide_of_job(state, &deployment.job, what);
     DeploymentRow {
         id: deployment.id.to_string(),
         project: deployment.job.project.to_string(),
@@ -39,16 +52,18 @@ pub fn row(state: &State, now: Timestamp, deployment: &Deployment) -> Deployment
             .map_or("", |job| job.spec_of(deployment.version).update.strategy.as_str())
             .to_owned(),
         status: deployment.status.into(),
-        reason: deployment.reason.sentence(),
+        reason: sentence(state, deployment, &deployment.reason),
         reason_code: deployment.reason.reason_code(),
-        cause: reverted_by.is_some().then(|| deployment.reason.without_revert().sentence()),
+        cause: reverted_by
+            .is_some()
+            .then(|| sentence(state, deployment, &deployment.reason.without_revert())),
         progress: progress.as_ref().map(|progress| DeploymentProgress {
             wanted: progress.wanted,
             updated: progress.updated,
             ready: progress.ready,
             old: progress.old,
         }),
-        waits: progress.and_then(|progress| progress.waits).map(|wait| DeploymentWait {
+        waits: waits.map(|wait| DeploymentWait {
             what: wait.what,
             since: wait.since.into(),
             until: wait.until.map(Into::into),

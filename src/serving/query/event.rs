@@ -83,8 +83,8 @@ impl EventFilter {
         if index < oldest { Err(EventsGone { oldest }) } else { Ok(state.kept_events_after(index)) }
     }
 
-    /// The row of an event that passes the filter.
-    pub fn select(&self, record: &EventRecord) -> Option<EventRow> {
+    /// The row of an event that passes the filter. `hide` gets its message before that is searched.
+    pub fn select(&self, record: &EventRecord, hide: impl FnOnce(&mut String)) -> Option<EventRow> {
         let start = record.event.project().and_then(|project| self.starts.get(project));
         if start.is_some_and(|start| record.index <= *start)
             || !self.matches(&record.event)
@@ -94,7 +94,8 @@ impl EventFilter {
         }
         let is_among =
             |list: &[String], value: &str| list.is_empty() || list.iter().any(|one| one == value);
-        let row = row(record);
+        let mut row = row(record);
+        hide(&mut row.message);
         let passes = is_among(&self.kinds, row.kind.as_str())
             && is_among(&self.changes, &row.change)
             && self.has_words(&row);

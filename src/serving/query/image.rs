@@ -70,8 +70,11 @@ pub fn start_warnings(state: &State, job: &Job) -> Vec<String> {
         let ready = state.live_of(&id).filter(|alloc| {
             alloc.available() && alloc.tasks.values().all(|task| task.phase != TaskPhase::Ended)
         });
+        let mut redactor = crate::query::passwords::ReportRedactor::default();
         let warned = ready.filter_map(|alloc| match &*alloc.message {
             Reason::Text(text) if !text.is_empty() => {
+                let mut text = text.clone();
+                redactor.hide_of_alloc(state, alloc, [&mut text]);
                 Some(format!("{}.{}: {text}", alloc.job, alloc.index))
             }
             _ => None,

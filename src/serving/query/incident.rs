@@ -4,6 +4,7 @@ use crate::model::allocation::TaskPhase;
 use crate::model::incident::Incident;
 use crate::model::name::JobId;
 use crate::model::time::{Millis, Timestamp};
+use crate::query::passwords::ReportRedactor;
 use crate::state::{Job, State};
 use crate::view::incident::IncidentRow;
 use crate::view::next_step::NextStep;
@@ -27,8 +28,16 @@ fn span(length: Millis) -> String {
     }
 }
 
+/// A text of an incident's last failure, without passwords.
+fn shown(state: &State, job: &Job, incident: &Incident, text: &str) -> String {
+    let mut text = text.to_owned();
+    let version = incident.last.version;
+    ReportRedactor::default().hide_of_version(state, &job.spec().id(), version, [&mut text]);
+    text
+}
+
 /// For example `restarted 14 times in 8 minutes; last: exit code 1`.
-pub fn summary(job: &Job, incident: &Incident) -> String {
+pub fn summary(state: &State, job: &Job, incident: &Incident) -> String {
     let Incident { first_at, failures, restarts, oom_kills, last, .. } = incident;
     let survived = incident.survived_kills.unwrap_or(0);
     let mut text = match restarts {
@@ -47,7 +56,8 @@ pub fn summary(job: &Job, incident: &Incident) -> String {
     }
     let has_several = job.spec_of(last.version).tasks.len() > 1;
     let task = if has_several { format!("{}: ", last.task) } else { String::new() };
-    text.push_str(&format!("; last: {task}{}", last.reason.lines().next().unwrap_or_default()));
+    let reason = shown(state, job, incident, &last.reason);
+    text.push_str(&format!("; last: {task}{}", reason.lines().next().unwrap_or_default()));
     if !job.runs_current(last.version) {
         text.push_str(&format!(" (version {})", last.version));
     }
@@ -55,7 +65,13 @@ pub fn summary(job: &Job, incident: &Incident) -> String {
 }
 
 /// An incident as a row.
-pub fn row(now: Timestamp, id: &JobId, job: &Job, incident: &Incident) -> IncidentRow {
+pub fn row(
+    state: &State,
+    now: Timestamp,
+    id: &JobId,
+    job: &Job,
+    incident: &Incident,
+) -> IncidentRow {
     let last = &incident.last;
     let since = Time(last.at - OUTPUT_BEFORE);
     let until = Time(last.at + Millis::from_secs(1));
@@ -67,13 +83,13 @@ pub fn row(now: Timestamp, id: &JobId, job: &Job, incident: &Incident) -> Incide
         failures: incident.failures.saturating_add(incident.survived_kills.unwrap_or(0)),
         oom_kills: incident.oom_kills,
         ongoing: job.active() && incident.is_ongoing(now),
-        summary: summary(job, incident),
+        summary: summary(state, job, incident),
         index: last.index,
         allocation: last.alloc.to_string(),
         node: last.node.to_string(),
         task: last.task.to_string(),
         version: last.version,
-        output_tail: last.output_tail.clone(),
+        output_tail: shown(state, job, incident, &last.output_tail),
         next_step: NextStep {
             command: format!("orch logs {id}.{} --since {since} --until {until}", last.index),
             why: "show the output before the last failure".to_owned(),
@@ -92,5 +108,7 @@ pub(crate) fn scrape_warning(state: &State, id: &JobId) -> Option<String> {
         0 => String::new(),
         count => format!(" and {count} more"),
     };
+    let mut error = error.to_string();
+    ReportRedactor::default().hide_of_job(state, id, [&mut error]);
     Some(format!("can't scrape the metrics of {}.{index}{more}: {error}", id.name))
 }

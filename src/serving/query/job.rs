@@ -21,6 +21,7 @@ use crate::planner::scheduler::{
     PlacementExplanation, certainly_fits, explain, explain_replica, refusal_when_empty,
 };
 use crate::query::allocation::{AllocationEntry, RowBuilder};
+use crate::query::passwords::ReportRedactor;
 use crate::query::sentence::SummaryInput;
 use crate::query::unplaced::{placement_warnings, port_owner};
 use crate::query::{allocation, deployment, diff, framework, image, incident, passwords, run};
@@ -30,7 +31,6 @@ use crate::view::job::{
     BlockingJob, ExposedPort, Failure, JobRow, JobStatus, JobVersionRow, Refusal, Unplaced,
     VersionDeployment,
 };
-use crate::view::reason::Render;
 
 /// Runs in the status of a workflow.
 const RUNS_SHOWN: usize = 5;
@@ -70,7 +70,7 @@ fn count_runs(state: &State, id: &JobId) -> ReplicaCounts {
         healthy: desired,
         up_to_date: desired,
         failing: u32::from(failed.is_some()),
-        trouble: failed.map(|run| format!("{}: {}", run.id, run.reason.sentence())),
+        trouble: failed.map(|run| format!("{}: {}", run.id, run::reason(state, run))),
         ..ReplicaCounts::default()
     }
 }
@@ -233,11 +233,11 @@ pub fn row(state: &State, now: Timestamp, id: &JobId, job: &Job) -> JobRow {
 fn row_of(state: &State, now: Timestamp, id: &JobId, job: &Job, counts: &ReplicaCounts) -> JobRow {
     let batch = matches!(job.spec().kind, JobKind::Batch { .. } | JobKind::Workflow);
     let missing = counts.desired.saturating_sub(counts.live);
-    let incident = job.ongoing_incident(now).map(|one| incident::summary(job, one));
+    let incident = job.ongoing_incident(now).map(|one| incident::summary(state, job, one));
     let outdated = state.outdated_value(id, job).map(|value| value.to_string());
     let notice = outdated.or_else(|| incident.clone()).or_else(|| counts.scrape_warning.clone());
     let message = match &counts.trouble {
-        Some(trouble) => trouble.clone(),
+        Some(trouble) => without_passwords(state, id, trouble.clone()),
         None if missing > 0 && !batch => {
             let desired = counts.desired;
             format!("{missing} of {desired} replicas not placed; see: orch status {id}")
@@ -270,7 +270,12 @@ fn row_of(state: &State, now: Timestamp, id: &JobId, job: &Job, counts: &Replica
 pub fn sentence(state: &State, now: Timestamp, id: &JobId, job: &Job) -> String {
     let counts = &count(state, id, job);
     let missing = &missing(state, id, job);
-    SummaryInput { state, now, id, job, counts, missing }.sentence()
+    without_passwords(state, id, SummaryInput { state, now, id, job, counts, missing }.sentence())
+}
+
+fn without_passwords(state: &State, id: &JobId, mut text: String) -> String {
+    ReportRedactor::default().hide_of_job(state, id, [&mut text]);
+    text
 }
 
 /// The status of a job, without passwords.
@@ -291,10 +296,11 @@ pub fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> JobStatus
     let failures = if is_workflow {
         Vec::new()
     } else {
+        let mut redactor = ReportRedactor::default();
         failing(state, id, job)
             .chain(restarting(state, id).filter(|a| !allocation::is_steady(state, job, a)))
             .chain(of_failed_batch(state, id, job))
-            .flat_map(|alloc| failures_of(state, alloc))
+            .flat_map(|alloc| failures_of(state, alloc, &mut redactor))
             .take(API_FAILURES_SHOWN_MAX)
             .collect()
     };
@@ -306,15 +312,16 @@ pub fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> JobStatus
         crate::view::autoscale::status(policy, scaling, blocked.map(|why| why.message.as_str()))
     });
     let (volumes, volume_warnings) = crate::volumes::records::of_job(state, id, job);
+    let sentence = without_passwords(state, id, subject.sentence());
     JobStatus {
         derived_from: job.derived_from(),
         volumes,
         row: row_of(state, now, id, job, &counts),
         sentence: match state.topic_problem(job.spec()) {
             Some(why) if job.active() => {
-                format!("{}; {why}", subject.sentence().trim_end_matches('.'))
+                format!("{}; {why}", sentence.trim_end_matches('.'))
             }
-            _ => subject.sentence(),
+            _ => sentence,
         },
         source: super::source::of_job(state, now, id),
         deployments: deployment::latest(state, now, job),
@@ -327,7 +334,7 @@ pub fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> JobStatus
             .collect(),
         unplaced: unplaced.flatten(),
         failures,
-        incidents: job.incidents().map(|one| incident::row(now, id, job, one)).collect(),
+        incidents: job.incidents().map(|one| incident::row(state, now, id, job, one)).collect(),
         anomalies: anomalies.map(|one| crate::view::anomaly::row(one)).collect(),
         autoscale,
         can_roll_back: state.rollback_target(job, None).is_some(),
@@ -455,10 +462,11 @@ pub(crate) fn failures_of_version(
             last.insert(alloc.index, alloc);
         }
     }
-    last.into_values().flat_map(|alloc| failures_of(state, alloc)).collect()
+    let mut redactor = ReportRedactor::default();
+    last.into_values().flat_map(|alloc| failures_of(state, alloc, &mut redactor)).collect()
 }
 
-fn failures_of(state: &State, alloc: &Allocation) -> Vec<Failure> {
+fn failures_of(state: &State, alloc: &Allocation, redactor: &mut ReportRedactor) -> Vec<Failure> {
     let wrong = |task: &TaskState| {
         !task.error.is_empty()
             || !task.output_tail.is_empty()
@@ -494,6 +502,8 @@ fn failures_of(state: &State, alloc: &Allocation) -> Vec<Failure> {
     if failures.is_empty() && (alloc.ended() || alloc.health == Health::Unhealthy) {
         failures.push(failure("", &Default::default()));
     }
+    let texts = failures.iter_mut().flat_map(|one| [&mut one.error, &mut one.output_tail]);
+    redactor.hide_of_alloc(state, alloc, texts);
     failures
 }
 
@@ -708,7 +718,7 @@ pub fn versions(state: &State, job: &Job, show_passwords: bool) -> Vec<JobVersio
             deployment: deployment(version.version).map(|known| VersionDeployment {
                 id: known.id.to_string(),
                 status: known.status.into(),
-                reason: known.reason.sentence(),
+                reason: deployment::sentence(state, known, &known.reason),
             }),
             changes: before
                 .replace(&version.spec)

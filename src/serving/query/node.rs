@@ -69,6 +69,7 @@ pub fn row_with_heartbeat(
 /// The details of a node.
 pub fn status(state: &State, node: &Node, usage: &AgentUsage, now: Timestamp) -> NodeStatus {
     let stats = usage.nodes.get(&node.name).and_then(|info| info.stats.as_ref());
+    let mut redactor = crate::server::ReportRedactor::default();
     NodeStatus {
         row: row_with_heartbeat(state, node, usage, now),
         capabilities: node.capabilities.as_ref().map(Capabilities::to_strings),
@@ -84,7 +85,7 @@ pub fn status(state: &State, node: &Node, usage: &AgentUsage, now: Timestamp) ->
         placed: state
             .allocs_on(&node.name)
             .filter(|alloc| !alloc.ended())
-            .map(|alloc| allocation::row(state, alloc))
+            .map(|alloc| allocation::row(state, alloc, &mut redactor))
             .collect(),
     }
 }

@@ -15,8 +15,8 @@ use crate::model::access::{Kind, Permission, Verb};
 use crate::model::job::JobSpec;
 use crate::model::name::JobId;
 use crate::query::diff;
-pub use crate::server::job_passwords as of_job;
-use crate::state::State;
+pub use crate::server::{ReportRedactor, job_passwords as of_job};
+use crate::state::{Event, State};
 use crate::view::job::FieldChange;
 
 const WRITE: Permission = Permission::new(Verb::Write, Kind::Job);
@@ -24,6 +24,11 @@ const WRITE: Permission = Permission::new(Verb::Write, Kind::Job);
 /// Whether a caller may see the passwords of a job.
 pub fn may_see(caller: &Caller, id: &JobId) -> bool {
     caller.may_on(WRITE, Some(&id.project), Some(id.name.as_str()))
+}
+
+/// Whether a caller may see the passwords in an event.
+pub fn may_see_event(caller: &Caller, event: &Event) -> bool {
+    event.job().map_or_else(|| caller.may(WRITE, event.project()), |id| may_see(caller, id))
 }
 
 /// Refuses a caller that may not see them.
@@ -92,16 +97,23 @@ fn copy_fields(file: &mut Value, from: &Value, mut fields: Vec<String>) -> Vec<S
     fields
 }
 
-/// Whether `file` is an `older` version if it has the right values in fields that are only hidden
-/// there. A plan tells whether a job returns to such a version.
-fn could_equal(state: &State, file: &Value, current: &Value, older: &JobSpec) -> bool {
+/// `file` with the values of the fields that are only hidden in an `older` version, and these fields,
+/// if that makes it this version. A plan tells whether a job returns to such a version.
+fn as_older(
+    state: &State,
+    file: &Value,
+    current: &Value,
+    older: &JobSpec,
+) -> Option<(Value, Vec<String>)> {
     let whole = writer::with_secrets(older);
     let mut fields = hidden_fields(&whole, &hidden_file(state, older));
     fields.retain(|field| file.pointer(field) != current.pointer(field));
     let mut right = file.clone();
-    !copy_fields(&mut right, &whole, fields).is_empty()
+    let copied = copy_fields(&mut right, &whole, fields);
+    let is_older = !copied.is_empty()
         && read(&right.to_string(), Format::Json)
-            .is_ok_and(|jobs| jobs.iter().any(|job| job.runs_the_same_as(older)))
+            .is_ok_and(|jobs| jobs.iter().any(|job| job.runs_the_same_as(older)));
+    is_older.then_some((right, copied))
 }
 
 /// Prepares the plan of a caller that may not see the passwords of a job: the fields that have some
@@ -119,9 +131,12 @@ pub fn keep_stored(
     let stored = writer::with_secrets(job.spec());
     let hidden = hidden_fields(&stored, &hidden_file(state, job.spec()));
     let mut file = writer::with_secrets(spec);
-    let kept = copy_fields(&mut file, &stored, hidden);
-    if job.versions.iter().any(|old| could_equal(state, &file, &stored, &old.spec)) {
-        require_permission(caller, &id)?;
+    let mut kept = copy_fields(&mut file, &stored, hidden);
+    let mut older = job.versions.iter().rev();
+    if let Some((right, fields)) = older.find_map(|old| as_older(state, &file, &stored, &old.spec))
+    {
+        file = right;
+        kept.extend(fields);
     }
     if kept.is_empty() {
         return Ok(None);
@@ -173,6 +188,15 @@ impl PlanPasswords {
         let stored = writer::with_secrets(before);
         let old = hidden_file(state, before);
         let mut new = writer::with_secrets(after);
+        let versions = state.job(&after.id()).into_iter().flat_map(|job| &job.versions);
+        for older in versions.filter(|older| older.spec.runs_the_same_as(after)) {
+            let shown = hidden_file(state, &older.spec);
+            copy_fields(
+                &mut new,
+                &shown,
+                hidden_fields(&writer::with_secrets(&older.spec), &shown),
+            );
+        }
         copy_fields(&mut new, &old, hidden_fields(&stored, &old));
         diff::shown_changes([&old, &old], [&new, &of_files.hide(new.clone())])
     }

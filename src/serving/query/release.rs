@@ -14,7 +14,6 @@ use crate::query::{deployment, job};
 use crate::state::releases::{ReleaseDecision, ReleaseStatus, ReleasedJobStatus};
 use crate::state::{Job, JobVersion, State};
 use crate::view::allocation::AllocationState;
-use crate::view::reason::Render;
 use crate::view::release::{
     ReleaseJobRow, ReleaseJobState, ReleaseRow, ReleaseState, RemovalRow, RemovalState,
 };
@@ -194,7 +193,7 @@ fn job_row(
                 .filter(|one| one.status == DeploymentStatus::Failed && is_released(one.version))
                 .max_by_key(|one| one.id);
             row.message = match failed {
-                Some(failed) => failed.reason.sentence(),
+                Some(failed) => deployment::sentence(state, failed, &failed.reason),
                 None => job::row(state, now, &id, known).message,
             };
         }

@@ -13,6 +13,7 @@ use crate::model::reason::Reason;
 use crate::model::run::{LedgerEntry, RunStatus as Status, StepStatus};
 use crate::model::time::{Millis, Timestamp};
 use crate::model::workflow::{Gate, GateCondition, Step, StepAction, TimeoutAction};
+use crate::query::passwords::ReportRedactor;
 use crate::query::unplaced::no_node_reason;
 use crate::state::restore_pause::REHEARSAL_WAIT;
 use crate::state::runs::{Cell, Run, StepState, chain_hash};
@@ -60,9 +61,16 @@ impl Message {
     }
 }
 
+/// The sentence of a run's reason, without passwords.
+pub(crate) fn reason(state: &State, run: &Run) -> String {
+    let mut text = run.reason.sentence();
+    ReportRedactor::default().hide_of_run(state, run, [&mut text]);
+    text
+}
+
 /// A run as a row.
 pub fn row(state: &State, now: Timestamp, run: &Run) -> RunRow {
-    let message = match run.status {
+    let mut message = match run.status {
         _ if run.cleanup_until().is_some() => {
             Message { text: cleanup(now, run), ..Message::of(&run.reason) }
         }
@@ -75,6 +83,8 @@ pub fn row(state: &State, now: Timestamp, run: &Run) -> RunRow {
         Status::Running if run.reason.is_empty() => wait_message(state, now, run),
         _ => Message::of(&run.reason),
     };
+    let texts = message.summary.iter_mut().chain([&mut message.text]);
+    ReportRedactor::default().hide_of_run(state, run, texts);
     RunRow {
         project: run.id.job.project.to_string(),
         job: run.id.job.name.to_string(),
@@ -296,7 +306,13 @@ pub fn status(state: &State, now: Timestamp, run: &Run, sees_passwords: bool) ->
         spending: super::budget::of_run(state, now, run),
         ledger: run.head.to_string(),
     };
-    if !sees_passwords && let Some(entries) = hidden_entries(run) {
+    let mut texts = Vec::new();
+    for step in &mut status.tree {
+        texts.extend(step.last_failure.iter_mut().chain([&mut step.message]));
+        texts.extend(step.shown.iter_mut().map(|cell| &mut cell.message));
+    }
+    ReportRedactor::default().hide_of_run(state, run, texts);
+    if !sees_passwords && let Some(entries) = hidden_entries(state, run) {
         let known = Passwords::hide_inputs(&mut status.inputs);
         let cells = status.tree.iter_mut().flat_map(|step| &mut step.shown);
         let of_cells =
@@ -308,18 +324,39 @@ pub fn status(state: &State, now: Timestamp, run: &Run, sees_passwords: bool) ->
     status
 }
 
-/// The entries of a run's ledger without the passwords in its inputs; none if these have none.
-fn hidden_entries(run: &Run) -> Option<Vec<LedgerEntry>> {
+/// The address of a run's webhook, which release 0.2.0 wrote into the ledger.
+fn webhook_address(run: &Run) -> Option<&str> {
+    let address = run.workflow.on_failure.as_ref().map(|notice| notice.webhook.as_str());
+    address.filter(|address| !address.is_empty())
+}
+
+/// The entries of a run's ledger without passwords; none if they and its inputs have none.
+fn hidden_entries(state: &State, run: &Run) -> Option<Vec<LedgerEntry>> {
+    let mut entries: Vec<_> = run.ledger.iter().map(|entry| (**entry).clone()).collect();
+    let mut quoting: Vec<_> = entries
+        .iter_mut()
+        .filter(|entry| entry.text.quotes_report())
+        .map(|entry| (entry.text.sentence(), entry))
+        // `ledger` replaces the whole address.
+        .filter(|(text, _)| webhook_address(run).is_none_or(|address| !text.contains(address)))
+        .collect();
+    ReportRedactor::default().hide_of_run(state, run, quoting.iter_mut().map(|(text, _)| text));
+    let mut is_changed = false;
+    for (text, entry) in quoting {
+        if text != entry.text.sentence() {
+            entry.text = text.into();
+            is_changed = true;
+        }
+    }
     let mut inputs = json(&run.inputs);
     Passwords::hide_inputs(&mut inputs);
     if inputs == json(&run.inputs) {
-        return None;
+        return is_changed.then_some(entries);
     }
     let pair = |(name, value): (&String, &Json)| match value {
         Json::String(text) => format!("{name}={text}"),
         other => format!("{name}={other}"),
     };
-    let mut entries: Vec<_> = run.ledger.iter().map(|entry| (**entry).clone()).collect();
     if let Some(created) = entries.iter_mut().find(|entry| entry.what == "created") {
         created.text = Vec::from_iter(inputs.iter().map(pair)).join(" ").into();
     }
@@ -416,12 +453,10 @@ fn step_row(
 
 /// The ledger of a run without passwords, with the hash after each entry. The stored hashes would
 /// confirm a guess, so a caller that does not see passwords gets those of the entries as shown.
-pub fn ledger(run: &Run, server: String, sees_passwords: bool) -> Ledger {
-    let hidden = hidden_entries(run);
+pub fn ledger(state: &State, run: &Run, server: String, sees_passwords: bool) -> Ledger {
+    let hidden = hidden_entries(state, run);
     let mut hash = Digest::default();
-    // Release 0.2.0 wrote the address of the webhook.
-    let address = run.workflow.on_failure.as_ref().map(|notice| notice.webhook.as_str());
-    let shown = |text: &str| match address.filter(|address| !address.is_empty()) {
+    let shown = |text: &str| match webhook_address(run) {
         Some(address) => text.replace(address, "the webhook"),
         None => text.to_owned(),
     };

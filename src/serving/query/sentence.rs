@@ -145,7 +145,7 @@ impl SummaryInput<'_> {
                 )
         };
         match job.ongoing_incident(self.now).filter(is_unexplained) {
-            Some(one) => format!("{id} {text}; {}", incident::summary(job, one)),
+            Some(one) => format!("{id} {text}; {}", incident::summary(self.state, job, one)),
             None => format!("{id} {text}"),
         }
     }
@@ -196,7 +196,7 @@ impl SummaryInput<'_> {
         let now = match (active.len(), last) {
             (0, None) => "has not run yet".to_owned(),
             (0, Some(last)) => {
-                let why = match last.reason.sentence().as_str() {
+                let why = match run::reason(self.state, last).as_str() {
                     "" => String::new(),
                     reason => format!(" ({reason})"),
                 };

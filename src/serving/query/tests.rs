@@ -66,6 +66,11 @@ impl Cluster {
     }
 
     fn report(&mut self, status: AllocStatus, health: Health, error: &str) {
+        self.report_to(true, status, health, error);
+    }
+
+    /// Reports to a leader that hides passwords, or to one of release 0.4.0.
+    fn report_to(&mut self, hides: bool, status: AllocStatus, health: Health, error: &str) {
         let mut reports: BTreeMap<NodeName, Vec<AllocReport>> = BTreeMap::new();
         for alloc in self.state.allocs().filter(|alloc| !alloc.ended()) {
             let spec = self.state.job(&alloc.job).expect("a job").spec_of(alloc.version).clone();
@@ -90,7 +95,9 @@ impl Cluster {
         }
         let mut redactor = crate::server::ReportRedactor::default();
         for (node, mut reports) in reports {
-            reports.iter_mut().for_each(|report| redactor.redact(&self.state, report));
+            if hides {
+                reports.iter_mut().for_each(|report| redactor.redact(&self.state, report));
+            }
             let agent_id = self.state.node(&node).expect("a node").agent_id;
             self.apply(Command::ReportAllocs { node, agent_id, reports });
         }
@@ -535,6 +542,11 @@ fn a_ledger_of_release_0_2_0_does_not_show_the_webhook() {
     let run = cluster.state.runs().unnotified().next().expect("a failed run").id.clone();
     let change = RunChange::Told { run: run.clone(), text: format!("{url} answered 200") };
     cluster.apply(Command::ChangeRuns(Box::new(change)));
-    let ledger = super::run::ledger(cluster.state.runs().get(&run).unwrap(), String::new(), true);
+    let ledger = super::run::ledger(
+        &cluster.state,
+        cluster.state.runs().get(&run).unwrap(),
+        String::new(),
+        true,
+    );
     assert_eq!(ledger.entries.last().unwrap().text, "the webhook answered 200");
 }

@@ -135,15 +135,15 @@ async fn readiness_comes_and_goes_and_nothing_is_restarted() {
     leader.order(&[order], &[], &[]).await;
     // Told although it has never been ready.
     let first =
-        leader.report_that(1, "not ready", |r| not_ready(r, "GET /ready?… answered 503")).await;
+        leader.report_that(1, "not ready", |r| not_ready(r, "GET /ready?a=1 answered 503")).await;
     assert_eq!((first.status, first.health), (AllocStatus::Running, Health::Healthy));
-    assert_eq!(first.message, "not ready: GET /ready?… answered 503");
+    assert_eq!(first.message, "not ready: GET /ready?a=1 answered 503");
     page.set(204);
     let report = leader.report_that(1, "ready", |report| report.ready).await;
     assert!(readiness(&report).unwrap().message.is_empty() && report.message.is_empty());
     page.set(500);
     let report =
-        leader.report_that(1, "unready", |r| not_ready(r, "GET /ready?… answered 500")).await;
+        leader.report_that(1, "unready", |r| not_ready(r, "GET /ready?a=1 answered 500")).await;
     assert_eq!((report.status, pid(&report)), (AllocStatus::Running, pid(&first)));
     assert_eq!(report.tasks.values().map(|task| task.restarts).sum::<u32>(), 0);
     page.set(301);
@@ -213,7 +213,8 @@ async fn a_command_that_fails_shows_the_end_of_what_it_printed() {
     let fails = |report: &AllocReport| readiness(report).is_some_and(|result| !result.passing);
     let report = leader.report_that(1, "not ready", fails).await;
     let message = &readiness(&report).unwrap().message;
-    assert!(message.starts_with("i … exited with code 3: noise "), "{message}");
+    assert!(message.starts_with("sh -c i=0; while"), "{message}");
+    assert!(message.contains(" exited with code 3: noise "), "{message}");
     assert!(message.ends_with("no database / so no answers"), "{message}");
     assert!(message.len() <= 512 && !message.contains('\n'), "{message}");
 }
@@ -231,8 +232,8 @@ async fn a_command_runs_in_the_container_and_nothing_of_it_is_left() {
         ..quick(Probe::Command { command: shell(script) })
     });
     leader.order(&[service(1, vec![web])], &[], &[]).await;
-    let reason = "test … exited with code 1: not yet";
-    let report = leader.report_that(1, "the reason", |r| not_ready(r, reason)).await;
+    let reason = format!("sh -c {script} exited with code 1: not yet");
+    let report = leader.report_that(1, "the reason", |r| not_ready(r, &reason)).await;
     let id = pid(&report).unwrap();
     crate::support::wait_until("the end of what hung", crate::support::SHORT, || {
         let processes = docker(&["top", &id, "-o", "pid,args"])?;

@@ -97,6 +97,20 @@ fn a_token_comes_as_bearer_or_basic_and_has_its_role_and_project() {
     assert!(!shown.contains("hush"), "{shown}");
     history(&["--show-passwords"]).says(&["hush-1 -> hush-2"]);
 
+    // A token that may only scale gets the same answer for the real value and for a wrong one.
+    let scaler = token("s", &["--role", "operator"]);
+    for (password, instances) in [("hush-2", 1), ("wrong", 2)] {
+        let mut sent = definition(password);
+        sent["instances"] = json!(instances);
+        let warnings = super::warnings(&scaler.put("/v2/apps/login?force=true", &sent).ok());
+        assert!(warnings.contains("/env/DB_PASSWORD") && !warnings.contains("hush"), "{warnings}");
+        let app = developer.get("/v2/apps/login")["app"].clone();
+        assert_eq!(app["instances"], instances);
+        assert_eq!(app["env"]["DB_PASSWORD"], "hush-2");
+    }
+    let more_memory = json!({ "mem": 99, "env": { "DB_PASSWORD": "hush-2" } });
+    assert_eq!(scaler.put("/v2/apps/login?force=true", &more_memory).status, 403);
+
     // The end of a deployment that waits for a node does not bring back a path of the host.
     let mount = json!([{ "hostPath": "/srv", "containerPath": "/srv", "mode": "RO" }]);
     let container =

@@ -195,3 +195,46 @@ fn hiding_makes_output_only_a_little_longer() {
     Passwords::of([&job(&json!({ "environment": { "PW": "a" } }))]).hide_in_output(&mut output);
     assert!(output.starts_with(":(hidden):") && output.len() == 308, "{output}");
 }
+
+fn output_of(keys: &Value, text: &str) -> String {
+    let mut text = text.to_owned();
+    Passwords::of([&job(keys)]).hide_in_output(&mut text);
+    text
+}
+
+#[test]
+fn a_password_that_a_limit_has_cut_is_hidden_in_output() {
+    let keys = json!({ "environment": { "PW": "1hush-hush-hush9" } });
+    let long = " more".repeat(60);
+    for (text, shown) in [
+        ("sh-hush-hush9 is wrong".to_owned(), "(hidden) is wrong".to_owned()),
+        ("wrong: 1hush-hush".to_owned(), "wrong: (hidden)".to_owned()),
+        (
+            "mysql -p1h… exited with code 1".to_owned(),
+            "mysql -p(hidden)… exited with code 1".into(),
+        ),
+        (format!("h9{long}"), format!("(hidden){long}")),
+        (format!("{long} 1hu"), format!("{long} (hidden)")),
+        (
+            format!("a exited with code 2: sh9{long}"),
+            format!("a exited with code 2: (hidden){long}"),
+        ),
+        ("exit code 1".to_owned(), "exit code 1".to_owned()),
+    ] {
+        assert_eq!(output_of(&keys, &text), shown);
+    }
+    let keys = json!({ "environment": { "KEY": "the first line\nthe second line" } });
+    assert_eq!(output_of(&keys, "[the first line / the second line]"), "[(hidden) / (hidden)]");
+}
+
+#[test]
+fn the_passwords_of_a_check_are_hidden_in_its_message() {
+    let keys = json!({ "healthcheck": { "command": ["redis-cli", "-a", "hush", "ping"] } });
+    assert_eq!(output_of(&keys, "redis-cli -a hush ping"), "redis-cli -a (hidden) ping");
+    let keys = json!({
+        "environment": { "PW": "hush-1" }, "replicas": 1, "ports": { "web": 80 },
+        "healthcheck": { "http": "/up/hush-1?token=admin", "port": "web" },
+    });
+    let shown = output_of(&keys, "GET /up/hush-1?token=admin: connection refused");
+    assert_eq!(shown, "GET /up/(hidden)?token=(hidden): connection refused");
+}

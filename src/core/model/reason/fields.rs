@@ -50,6 +50,15 @@ macro_rules! reasons {
                 }
             }
 
+            fn has_report_in_cause(&self) -> bool {
+                match self {
+                    Self::Text(_) => false,
+                    $(Self::$name $({ $($field),* })? => {
+                        <[bool]>::contains(&[$($($field.has_report()),*)?], &true)
+                    })*
+                }
+            }
+
             fn truncate_fields(&mut self, bytes: &mut usize, depth: usize) {
                 match self {
                     Self::Text(text) => text.shorten(bytes, depth),
@@ -139,6 +148,11 @@ pub(super) trait Field {
         0
     }
 
+    /// Whether it is a cause that [quotes a report](Reason::quotes_report).
+    fn has_report(&self) -> bool {
+        false
+    }
+
     /// Shortens the field to `bytes`, and subtracts what it keeps from `bytes`.
     fn shorten(&mut self, _bytes: &mut usize, _depth: usize) {}
 }
@@ -173,6 +187,10 @@ impl<T: Field + StaticDefault> Field for Sparse<T> {
         T::size(self)
     }
 
+    fn has_report(&self) -> bool {
+        T::has_report(self)
+    }
+
     fn shorten(&mut self, bytes: &mut usize, depth: usize) {
         let mut value = std::mem::take::<T>(self);
         value.shorten(bytes, depth);
@@ -181,6 +199,10 @@ impl<T: Field + StaticDefault> Field for Sparse<T> {
 }
 
 impl Field for Box<Reason> {
+    fn has_report(&self) -> bool {
+        self.quotes_report()
+    }
+
     fn size(&self) -> usize {
         self.bytes()
     }
@@ -192,6 +214,10 @@ impl Field for Box<Reason> {
 
 /// A reason as the cause of another.
 impl Field for Reason {
+    fn has_report(&self) -> bool {
+        self.quotes_report()
+    }
+
     fn size(&self) -> usize {
         self.bytes()
     }

@@ -226,8 +226,8 @@ impl<'t> MarathonTaskView<'t> {
     }
 
     /// Appends it as the JSON of a task. Written by hand: a list has tens of thousands, and a
-    /// derived serializer checks each character of each key.
-    pub fn write(&self, out: &mut Vec<u8>) {
+    /// derived serializer checks each character of each key. `cause` is that for the caller.
+    pub fn write(&self, out: &mut Vec<u8>, cause: Option<&str>) {
         let alloc = self.alloc;
         let instance = self.instance();
         let id = put_once(out, r#"{"id":"#, &self.id_in(&instance, self.spec.tasks.first()));
@@ -255,7 +255,7 @@ impl<'t> MarathonTaskView<'t> {
         if alive.is_some() || checks == 0 {
             out.extend_from_slice(br#","healthCheckResults":["#);
             if let Some(alive) = alive {
-                let result = self.write_result(out, alive, &instance, id);
+                let result = self.write_result(out, alive, cause, &instance, id);
                 (1..checks).for_each(|_| put_again(out, ",", result.clone()));
             }
             out.push(b']');
@@ -300,6 +300,7 @@ impl<'t> MarathonTaskView<'t> {
         &self,
         out: &mut Vec<u8>,
         alive: bool,
+        cause: Option<&str>,
         instance: &str,
         id: Range<usize>,
     ) -> Range<usize> {
@@ -320,7 +321,7 @@ impl<'t> MarathonTaskView<'t> {
             let failures = self.failures().or(first.map(|check| check.retries));
             put(out, r#","consecutiveFailures":"#, &failures.unwrap_or(0));
         }
-        put(out, r#","lastFailureCause":"#, &self.cause());
+        put(out, r#","lastFailureCause":"#, &cause);
         put(out, r#","instanceId":"#, instance);
         put_again(out, r#","taskId":"#, id);
         out.push(b'}');

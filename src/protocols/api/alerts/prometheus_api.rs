@@ -13,6 +13,7 @@ use crate::http::reply::ProblemResponse;
 use crate::http::routes::{Route, route};
 use crate::model::alert::{Alert, Rule};
 use crate::model::time::Millis;
+use crate::server::ReportRedactor;
 use crate::server::alerts::BUILTIN_INTERVAL;
 use crate::server::alerts::builtin::RULES;
 use crate::state::State as ClusterState;
@@ -29,7 +30,8 @@ fn seconds(time: Millis) -> f64 {
     time.as_duration().as_secs_f64()
 }
 
-fn alert(alert: &Alert) -> Value {
+fn alert(state: &ClusterState, alert: &Alert) -> Value {
+    let alert = ReportRedactor::default().shown_alert(state, alert);
     let value = if alert.value.is_empty() { "1" } else { alert.value.as_str() };
     json!({
         "labels": alert.labels, "annotations": alert.annotations, "state": alert.state(),
@@ -61,7 +63,7 @@ fn groups(state: &ClusterState, scope: &ProjectScope, filters: &[(String, String
             value["keepFiringFor"] = json!(seconds(rule.keep_firing_for));
             value["annotations"] = json!(rule.annotations);
             value["alerts"] = if wants("exclude_alerts", "false") {
-                alerts.into_iter().map(alert).collect()
+                alerts.into_iter().map(|one| alert(state, one)).collect()
             } else {
                 json!([])
             };
@@ -104,7 +106,8 @@ pub(super) async fn prometheus_alerts(
 ) -> Result<Response, ProblemResponse> {
     let state = context.newest().await?.state;
     Ok(blocking(&context, move || {
-        success("alerts", &visible(&state, &scope).into_values().map(alert).collect::<Vec<_>>())
+        let alerts = visible(&state, &scope).into_values().map(|one| alert(&state, one));
+        success("alerts", &alerts.collect::<Vec<_>>())
     })
     .await?)
 }

@@ -13,6 +13,7 @@ use crate::model::alert::{Alert, Rule, RuleFile, RuleGroup, SEVERITY, builtin_id
 use crate::model::name::ProjectName;
 use crate::model::notification::Suppression;
 use crate::model::time::Timestamp;
+use crate::server::ReportRedactor;
 use crate::server::alerts::builtin::{BuiltinRule, RULES};
 use crate::state::State as ClusterState;
 use crate::state::format;
@@ -37,7 +38,8 @@ fn row(state: &ClusterState, alert: &Alert, now: Timestamp) -> AlertRow {
         ),
         None => (None, String::new()),
     };
-    AlertRow { silence, suppressed, ..AlertRow::from(alert) }
+    let shown = ReportRedactor::default().shown_alert(state, alert);
+    AlertRow { silence, suppressed, ..AlertRow::from(&shown) }
 }
 
 /// The alerts of these projects, by a key that puts the most urgent first.

@@ -164,7 +164,8 @@ fn incidents(state: &State, now: Timestamp, key: &ViewKey) -> BTreeMap<String, I
         all.filter(|(.., one)| now.since(one.reported_at) < NOTICE_PERIOD).collect();
     recent.sort_by_key(|(.., one)| std::cmp::Reverse(one.reported_at));
     let rows = recent.into_iter().take(EXPLAINED_MAX).map(|(id, job, one)| {
-        let row = IncidentRow { output_tail: String::new(), ..incident::row(now, id, job, one) };
+        let row =
+            IncidentRow { output_tail: String::new(), ..incident::row(state, now, id, job, one) };
         (format!("{id}.{}", one.first_at.0), row)
     });
     rows.collect()

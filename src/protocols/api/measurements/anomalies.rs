@@ -97,8 +97,8 @@ mod tests {
         let event = Event::AnomalyChanged { anomaly: example().into() };
         let record = EventRecord { index: 1, at: Timestamp(1), event };
         let of = |job: &str| EventFilter { job: job.parse().ok(), ..Default::default() };
-        assert_eq!(of("web").select(&record), None);
-        let row = of("shop/web").select(&record).unwrap();
+        assert_eq!(of("web").select(&record, |_| {}), None);
+        let row = of("shop/web").select(&record, |_| {}).unwrap();
         assert_eq!(
             [row.subject, row.kind.to_string(), row.change],
             ["shop/web.2", "anomaly", "started"]

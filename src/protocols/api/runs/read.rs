@@ -119,7 +119,10 @@ pub(crate) async fn read_ledger(
     let server = context.consensus.me().name.to_string();
     blocking(&context, move || {
         let known = view.state.runs().get(&id).ok_or_else(|| Problem::not_found("run", &id))?;
-        Ok(Indexed(view.applied_index, run::ledger(known, server, may_see(&caller, &id.job))))
+        Ok(Indexed(
+            view.applied_index,
+            run::ledger(&view.state, known, server, may_see(&caller, &id.job)),
+        ))
     })
     .await?
 }

@@ -61,7 +61,12 @@ impl Cluster {
     fn failures_with(&self, words: &str) -> Vec<EventRow> {
         let words = words.split(' ').map(str::to_owned).collect();
         let filter = event::EventFilter { failures: true, words, ..Default::default() };
-        self.state.events_after(0).unwrap().iter().filter_map(|one| filter.select(one)).collect()
+        self.state
+            .events_after(0)
+            .unwrap()
+            .iter()
+            .filter_map(|one| filter.select(one, |_| {}))
+            .collect()
     }
 }
 

@@ -6,11 +6,12 @@ use super::{Cluster, one};
 use crate::control::{Caller, Problem};
 use crate::jobfile::Format;
 use crate::jobfile::passwords::Passwords;
+use crate::limits::JOB_VERSIONS_KEPT;
 use crate::model::allocation::{AllocReport, AllocStatus, CheckResult, Health, TaskState};
 use crate::model::incident::{ExitLog, ExitRecord};
 use crate::model::job::JobSpec;
 use crate::query::passwords::{PlanPasswords, file_for, hidden_labels, keep_stored};
-use crate::query::{diff, event, job, run};
+use crate::query::{allocation, deployment, diff, event, job, run};
 use crate::server::ReportRedactor;
 use crate::state::Command;
 use crate::state::runs::RunChange;
@@ -82,9 +83,74 @@ fn a_reader_can_not_guess_the_password_of_an_older_version() {
     cluster.submit(&file("hush", "run"));
     let current = "job: db\nimage: db:1\nreplicas: 1\ncommand: [db]\n";
     cluster.submit(current);
-    let plan = |mut spec: JobSpec| keep_stored(&reader(), &cluster.state, &mut spec);
-    assert!(plan(spec("hush", "run")).is_err() && plan(spec("wrong", "run")).is_err());
-    assert_eq!(plan(one(current, Format::Yaml)).unwrap(), None);
+    let state = &cluster.state;
+    let before = one(current, Format::Yaml);
+    let plan = |mut spec: JobSpec| {
+        let shown = PlanPasswords::hidden(state, std::slice::from_ref(&spec));
+        let warning = keep_stored(&reader(), state, &mut spec).unwrap();
+        let changes = json!(shown.changes(&reader(), Some(&before), &spec)).to_string();
+        (warning, changes, spec)
+    };
+    let wrong = plan(spec("wrong", "run"));
+    assert_eq!(plan(spec("hush", "run")), wrong);
+    assert!(wrong.0.is_some() && !wrong.1.contains("hush"), "{}", wrong.1);
+    assert_eq!(plan(before.clone()).0, None);
+}
+
+/// All that a reader gets about the job `db`.
+fn shown_to_reader(cluster: &Cluster) -> String {
+    let state = &cluster.state;
+    let id = spec("any", "run").id();
+    let known = state.job(&id).unwrap();
+    let filter = event::EventFilter::default();
+    let mut redactor = ReportRedactor::default();
+    let records = state.kept_events_after(0);
+    let events: Vec<_> = records
+        .iter()
+        .filter_map(|one| filter.select(one, |text| redactor.hide_of_event(state, one, text)))
+        .collect();
+    let allocs: Vec<_> = state.allocs().map(|alloc| allocation::status(state, alloc)).collect();
+    let deployments = state.deployments_of(known);
+    let deployments: Vec<_> =
+        deployments.map(|one| deployment::status(state, cluster.now, one)).collect();
+    let status = job::status(state, cluster.now, &id, known);
+    json!([status, job::versions(state, known, false), allocs, deployments, events]).to_string()
+}
+
+#[test]
+fn what_an_older_leader_has_stored_is_hidden_where_it_is_read() {
+    let mut cluster = Cluster::new(1);
+    cluster.submit(&file("hush-1", "run"));
+    cluster.plan();
+    for status in [AllocStatus::Running, AllocStatus::Failed] {
+        cluster.report_to(false, status, Health::Unhealthy, "tried hush-1");
+        let shown = shown_to_reader(&cluster);
+        assert!(shown.contains("tried (hidden)") && !shown.contains("hush"), "{shown}");
+    }
+    // Without the version, nothing tells what is a password.
+    for number in 0..JOB_VERSIONS_KEPT {
+        cluster.submit(&file("other", &format!("run-{number}")));
+    }
+    let shown = shown_to_reader(&cluster);
+    assert!(!shown.contains("tried") && !shown.contains("hush"), "{shown}");
+}
+
+#[test]
+fn a_run_hides_what_an_older_leader_has_stored() {
+    let mut cluster = Cluster::new(1);
+    let job = cluster
+        .submit("job: a\nsteps: { a: { image: a, command: ls, environment: { PW: hush-1 } } }");
+    let (inputs, trigger, by) = Default::default();
+    cluster.apply(Command::ChangeRuns(Box::new(RunChange::Start { job, inputs, trigger, by })));
+    cluster.plan();
+    cluster.report_to(false, AllocStatus::Failed, Health::Unknown, "tried hush-1");
+    let state = &cluster.state;
+    let known = state.runs().all().next().unwrap();
+    let ledger = run::ledger(state, known, String::new(), false);
+    for shown in [json!(run::status(state, cluster.now, known, false)), json!(ledger)] {
+        let shown = shown.to_string();
+        assert!(shown.contains("tried (hidden)") && !shown.contains("hush"), "{shown}");
+    }
 }
 
 #[test]
@@ -98,7 +164,7 @@ fn the_inputs_of_a_run_are_hidden_from_readers_and_in_its_ledger() {
         let (inputs, trigger, by) = Default::default();
         cluster.apply(Command::ChangeRuns(Box::new(RunChange::Start { job, inputs, trigger, by })));
         let known = cluster.state.runs().all().next().unwrap();
-        let ledger = run::ledger(known, String::new(), sees_passwords);
+        let ledger = run::ledger(&cluster.state, known, String::new(), sees_passwords);
         assert_eq!(ledger.entries[0].text, "tag=v1 token=(hidden)");
         json!([run::status(&cluster.state, cluster.now, known, sees_passwords), ledger]).to_string()
     };
