@@ -381,15 +381,27 @@ impl Reason {
         }
     }
 
-    /// Whether it can have a text from an agent's report, such as the output of a check.
-    pub fn quotes_report(&self) -> bool {
+    /// It, and its causes at any depth.
+    pub fn with_causes(&self) -> Vec<&Self> {
+        let mut all = vec![self];
+        all.extend(self.causes().into_iter().flat_map(Self::with_causes));
+        all
+    }
+
+    /// The parts of its sentence that can quote a task's command or output.
+    pub fn reports(&self) -> Vec<&str> {
+        use ReportKind::{CutOff, PortInUse, Pulling, RuntimeDown, VolumeMissing, WaitingForJob};
         match self {
-            Self::Text(text) => !text.is_empty(),
-            Self::Reported { .. }
-            | Self::TaskExited { .. }
-            | Self::TaskFailed { .. }
-            | Self::NoProgress { .. } => true,
-            _ => self.has_report_in_cause(),
+            Self::Text(text) if text.is_empty() => Vec::new(),
+            Self::Text(text) => vec![text.as_str()],
+            Self::Reported {
+                kind: CutOff | PortInUse | Pulling | RuntimeDown | VolumeMissing | WaitingForJob,
+                ..
+            } => Vec::new(),
+            Self::Reported { text, .. } => vec![&**text],
+            Self::TaskExited { how, .. } | Self::TaskFailed { how, .. } => vec![&**how],
+            Self::NoProgress { awaited, .. } => Vec::from_iter(legacy::awaited_report(awaited)),
+            _ => self.causes().into_iter().flat_map(Self::reports).collect(),
         }
     }
 

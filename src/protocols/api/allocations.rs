@@ -1,17 +1,19 @@
 //! `/v1/allocations`: lists allocations and shows one.
 
+use axum::Extension;
 use axum::extract::State;
 
 use super::page;
 use super::view::Page;
 use super::view::allocation::{AllocationRow, AllocationStatus};
 use super::view::query::{ListAllocations, Read};
-use crate::control::{Context, Problem, ProjectScope, blocking};
+use crate::control::{Caller, Context, Problem, ProjectScope, blocking};
 use crate::http::extract::{ListScope, Params, PathParam};
 use crate::http::reply::{Indexed, ProblemResponse};
 use crate::http::routes::{Route, route};
 use crate::model::name::{AllocId, JobId, JobName, NodeName};
 use crate::query::allocation::{AllocationEntry, AllocationKey, RowBuilder, entries, status};
+use crate::query::passwords::redactor_for;
 use crate::state::State as ClusterState;
 
 pub(crate) const ROUTES: &[Route] =
@@ -31,9 +33,11 @@ struct AllocationFilter {
 )]
 pub(super) async fn list_allocations(
     State(context): State<Context>,
+    Extension(caller): Extension<Caller>,
     Params(query): Params<ListAllocations>,
     ListScope(listed): ListScope,
 ) -> Result<Indexed<Page<AllocationRow>>, ProblemResponse> {
+    let redactor = redactor_for(&caller);
     let ask: page::PageRequest<AllocationKey> =
         page::parse_request(query.limit, query.cursor.as_deref())?;
     let parsed =
@@ -58,7 +62,7 @@ pub(super) async fn list_allocations(
         }
         // One more than requested, to see whether there is another page.
         let found = find(state, &filter, ask.after.as_ref(), ask.limit + 1);
-        let mut rows = RowBuilder::new(state);
+        let mut rows = RowBuilder::new(state, &redactor);
         let keyed = found.iter().filter_map(|entry| Some((entry.key.clone(), rows.row(entry)?)));
         Ok(Indexed(view.applied_index, page::page(ask.limit, keyed)))
     })
@@ -110,10 +114,11 @@ fn find(
 )]
 pub(super) async fn read_allocation(
     State(context): State<Context>,
+    Extension(caller): Extension<Caller>,
     PathParam(id): PathParam<AllocId>,
     Params(query): Params<Read>,
 ) -> Result<Indexed<AllocationStatus>, ProblemResponse> {
     let view = context.view(query.consistency).await?;
     let known = view.state.alloc(id).ok_or_else(|| Problem::not_found("allocation", id))?;
-    Ok(Indexed(view.applied_index, status(&view.state, known)))
+    Ok(Indexed(view.applied_index, status(&view.state, known, &redactor_for(&caller))))
 }

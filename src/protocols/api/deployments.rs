@@ -23,6 +23,7 @@ use crate::http::routes::{Route, route};
 use crate::model::deployment::DeploymentId;
 use crate::model::name::{JobId, JobName};
 use crate::model::reason::Reason;
+use crate::query::passwords::redactor_for;
 use crate::query::pushed_image::outdated_warning;
 use crate::query::volumes::submission::of_redeployment;
 use crate::query::{deployment, release};
@@ -46,9 +47,11 @@ pub(crate) const ROUTES: &[Route] = &[
 )]
 pub(super) async fn list_deployments(
     State(context): State<Context>,
+    Extension(caller): Extension<Caller>,
     Params(query): Params<ListDeployments>,
     ListScope(listed): ListScope,
 ) -> Result<Indexed<Page<DeploymentRow>>, ProblemResponse> {
+    let redactor = redactor_for(&caller);
     let ask: page::PageRequest<DeploymentId> =
         page::parse_request(query.limit, query.cursor.as_deref())?;
     let job = query.job.as_deref().map(str::parse::<JobName>).transpose();
@@ -69,7 +72,7 @@ pub(super) async fn list_deployments(
             .filter(|known| listed.includes(&known.job.project))
             .filter(|known| job.as_ref().is_none_or(|job| known.job.name == *job))
             .filter(|known| !query.active || known.active())
-            .map(|known| (known.id, deployment::row(state, now, known)));
+            .map(|known| (known.id, deployment::row(state, now, known, &redactor)));
         Ok(Indexed(view.applied_index, page::page(ask.limit, rows)))
     })
     .await?
@@ -84,23 +87,26 @@ pub(super) async fn list_deployments(
 )]
 pub(super) async fn read_deployment(
     State(context): State<Context>,
+    Extension(caller): Extension<Caller>,
     PathParam(id): PathParam<DeploymentId>,
     Params(query): Params<Read>,
 ) -> Result<Indexed<DeploymentRow>, ProblemResponse> {
-    Ok(read_row(&context, id, query.consistency).await?)
+    Ok(read_row(&context, &caller, id, query.consistency).await?)
 }
 
 async fn read_row(
     context: &Context,
+    caller: &Caller,
     id: DeploymentId,
     consistency: ConsistencyChoice,
 ) -> Result<Indexed<DeploymentRow>, Problem> {
+    let redactor = redactor_for(caller);
     let view = context.view(consistency).await?;
     let now = context.clock.now();
     blocking(context, move || {
         let known =
             view.state.deployment(id).ok_or_else(|| Problem::not_found("deployment", id))?;
-        Ok(Indexed(view.applied_index, deployment::status(&view.state, now, known)))
+        Ok(Indexed(view.applied_index, deployment::status(&view.state, now, known, &redactor)))
     })
     .await?
 }
@@ -113,7 +119,7 @@ async fn write(
     command: Command,
 ) -> Result<Indexed<DeploymentRow>, Problem> {
     context.propose(caller, key, command).await?;
-    read_row(context, deployment, ConsistencyChoice::Linearizable).await
+    read_row(context, caller, deployment, ConsistencyChoice::Linearizable).await
 }
 
 /// Promotes a deployment: replaces the remaining replicas after a canary, or switches traffic to

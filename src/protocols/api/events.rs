@@ -192,7 +192,7 @@ fn select(
     filter: &EventFilter,
     caller: &Caller,
     state: &ClusterState,
-    redactor: &mut ReportRedactor,
+    redactor: &ReportRedactor,
     record: &EventRecord,
 ) -> Option<EventRow> {
     filter.select(record, |message| {
@@ -243,7 +243,7 @@ async fn page(
     let is_last = query.last;
     let state = view.state.clone();
     let fill = move || {
-        let mut redactor = ReportRedactor::default();
+        let redactor = ReportRedactor::default();
         let mut rows = VecDeque::new();
         for record in records {
             if rows.len() == limit && !is_last || before.is_some_and(|index| record.index >= index)
@@ -252,7 +252,7 @@ async fn page(
             }
             page.next_since = record.index;
             if until.is_none_or(|until| record.at <= until.0) {
-                rows.extend(select(&filter, &caller, &state, &mut redactor, &record));
+                rows.extend(select(&filter, &caller, &state, &redactor, &record));
             }
             if rows.len() > limit {
                 rows.pop_front();
@@ -304,7 +304,7 @@ impl EventReader {
             for record in self.batch.by_ref() {
                 self.since = record.index;
                 let state = self.views.borrow().state.clone();
-                let row = select(&self.filter, &self.caller, &state, &mut self.redactor, &record);
+                let row = select(&self.filter, &self.caller, &state, &self.redactor, &record);
                 if let Some(row) = row {
                     return Ok(row);
                 }

@@ -46,9 +46,11 @@ const YAML: &str = "application/yaml";
 )]
 pub(super) async fn list_jobs(
     State(context): State<Context>,
+    Extension(caller): Extension<Caller>,
     Params(query): Params<ListJobs>,
     ListScope(listed): ListScope,
 ) -> Result<Indexed<Page<JobRow>>, ProblemResponse> {
+    let redactor = passwords::redactor_for(&caller);
     let ask: page::PageRequest<JobId> = page::parse_request(query.limit, query.cursor.as_deref())?;
     let view = context.view(query.consistency).await?;
     let now = context.consensus.state_time();
@@ -57,7 +59,7 @@ pub(super) async fn list_jobs(
             .state
             .jobs_after(ask.after.as_ref())
             .filter(|(id, _)| listed.includes(&id.project))
-            .map(|(id, known)| (id.clone(), job::row(&view.state, now, id, known)));
+            .map(|(id, known)| (id.clone(), job::row(&view.state, now, id, known, &redactor)));
         Indexed(view.applied_index, page::page(ask.limit, rows))
     })
     .await?)
@@ -91,6 +93,7 @@ pub(super) async fn read_job(
     Params(query): Params<ProjectRead>,
     headers: HeaderMap,
 ) -> Result<Indexed<JobStatus>, ProblemResponse> {
+    let redactor = passwords::redactor_for(&caller);
     let id = JobId { project: project(query.project.as_deref())?, name };
     let view = context.view(query.consistency).await?;
     let now = context.clock.now();
@@ -98,7 +101,7 @@ pub(super) async fn read_job(
     let cluster_time = context.consensus.state_time();
     blocking(&context, move || {
         let known = view.state.job(&id).ok_or_else(|| Problem::not_found("job", &id))?;
-        let mut status = job::status(&view.state, now, &id, known);
+        let mut status = job::status(&view.state, now, &id, known, &redactor);
         status.spec = passwords::file_for(&caller, &view.state, known.spec());
         // An older `orch scale` would wait forever for replicas that have exited.
         if OlderProgram::of(&headers).is_some() {
@@ -166,6 +169,7 @@ pub(super) async fn list_job_versions(
     PathParam(name): PathParam<JobName>,
     Params(query): Params<ListVersions>,
 ) -> Result<Indexed<Page<JobVersionRow>>, ProblemResponse> {
+    let redactor = passwords::redactor_for(&caller);
     let id = JobId { project: project(query.project.as_deref())?, name };
     let ask: page::PageRequest<u64> = page::parse_request(query.limit, query.cursor.as_deref())?;
     let view = context.view(query.consistency).await?;
@@ -173,7 +177,7 @@ pub(super) async fn list_job_versions(
     if query.show_passwords {
         passwords::require_permission(&caller, &id)?;
     }
-    let rows = job::versions(&view.state, known, query.show_passwords)
+    let rows = job::versions(&view.state, known, query.show_passwords, &redactor)
         .into_iter()
         .filter(|row| ask.after.is_none_or(|after| row.version < after))
         .map(|row| (row.version, row));

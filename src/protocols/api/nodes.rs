@@ -16,6 +16,7 @@ use crate::model::access::{MemberId, MemberRole};
 use crate::model::name::NodeName;
 use crate::model::time::Millis;
 use crate::query::node;
+use crate::query::passwords::redactor_for;
 use crate::state::Command;
 use crate::state::access::AccessChange;
 use crate::state::volumes::MoveChange;
@@ -64,6 +65,7 @@ pub(super) async fn list_nodes(
 )]
 pub(super) async fn read_node(
     State(context): State<Context>,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<NodeName>,
     Params(query): Params<Read>,
 ) -> Result<Indexed<NodeStatus>, ProblemResponse> {
@@ -71,7 +73,10 @@ pub(super) async fn read_node(
     let known = view.state.node(&name).ok_or_else(|| Problem::not_found("node", &name))?;
     let usage = context.agents.usage(Some(&name)).await.unwrap_or_default();
     let now = context.clock.now();
-    Ok(Indexed(view.applied_index, node::status(&view.state, known, &usage, now)))
+    Ok(Indexed(
+        view.applied_index,
+        node::status(&view.state, known, &usage, now, &redactor_for(&caller)),
+    ))
 }
 
 /// Sets whether a node is eligible for new work.

@@ -32,6 +32,7 @@ use crate::model::image::normalized;
 use crate::model::name::{JobId, ProjectName};
 use crate::model::pushed_image::{BlobDigest, PushedImage};
 use crate::model::release::ReleaseId;
+use crate::query::passwords::redactor_for;
 use crate::query::release;
 use crate::state::Rejected;
 use crate::state::codec;
@@ -186,6 +187,7 @@ pub(super) async fn list_releases(
     Extension(caller): Extension<Caller>,
     Params(query): Params<ListJobs>,
 ) -> Result<Indexed<Page<ReleaseRow>>, ProblemResponse> {
+    let redactor = redactor_for(&caller);
     let ask: page::PageRequest<ReleaseId> =
         page::parse_request(query.limit, query.cursor.as_deref())?;
     let own = caller.token()?.and_then(|token| token.project.clone());
@@ -208,7 +210,7 @@ pub(super) async fn list_releases(
             .collect();
         listed.sort_by_cached_key(|one| position(&one.id));
         let rows = listed.into_iter().filter_map(|one| {
-            let row = release::row(state, now, one, &|job| may_read(&caller, job))?;
+            let row = release::row(state, now, one, &|job| may_read(&caller, job), &redactor)?;
             Some((one.id.clone(), row))
         });
         let page = page::page(ask.limit, rows);
@@ -229,6 +231,7 @@ pub(super) async fn read_release(
     PathParam(number): PathParam<u64>,
     Params(query): Params<ProjectRead>,
 ) -> Result<Indexed<ReleaseRow>, ProblemResponse> {
+    let redactor = redactor_for(&caller);
     let id = ReleaseId { project: project(query.project.as_deref())?, number };
     needs_some(&caller, Verb::Read, &id.project)?;
     let view = context.view(query.consistency).await?;
@@ -237,7 +240,7 @@ pub(super) async fn read_release(
     let wanted = id.clone();
     let row = blocking(&context, move || {
         let known = view.state.releases().get(&wanted)?;
-        release::row(&view.state, now, known, &|job| may_read(&caller, job))
+        release::row(&view.state, now, known, &|job| may_read(&caller, job), &redactor)
     });
     Ok(Indexed(index, row.await?.ok_or_else(|| not_found(&id))?))
 }

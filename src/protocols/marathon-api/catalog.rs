@@ -17,6 +17,7 @@ use crate::model::marathon::{Declaration, DefinitionKind, FormerVersion};
 use crate::model::name::{JobId, ProjectName};
 use crate::model::time::Timestamp;
 use crate::query::apps::{AppIds, app_ids};
+use crate::query::passwords::{ReportRedactor, redactor_for};
 use crate::state::{Job, JobVersion, State};
 use crate::view::time::Time;
 
@@ -29,6 +30,7 @@ pub(super) const fn job_permission(verb: Verb) -> Permission {
 pub(super) struct AppCatalog<'s> {
     pub(super) state: &'s State,
     pub(super) caller: &'s Caller,
+    pub(super) redactor: ReportRedactor,
     pub(super) now: Timestamp,
     /// Their jobs by id, also those that the caller does not see.
     pub(super) jobs: BTreeMap<String, JobId>,
@@ -48,7 +50,7 @@ pub(super) struct AppEntry<'c> {
 impl<'s> AppCatalog<'s> {
     pub(super) fn new(state: &'s State, caller: &'s Caller, now: Timestamp) -> Self {
         let AppIds { jobs, ids } = app_ids(state);
-        Self { state, caller, now, jobs, ids }
+        Self { state, caller, redactor: redactor_for(caller), now, jobs, ids }
     }
 
     pub(super) fn sees(&self, project: &ProjectName) -> bool {

@@ -150,9 +150,9 @@ impl MarathonEventReader {
     }
 
     /// The message of an event as the client may see it.
-    fn sentence(&mut self, record: &EventRecord, reason: &Reason) -> String {
+    fn sentence(&self, record: &EventRecord, reason: &Reason) -> String {
         let mut text = reason.sentence();
-        if reason.quotes_report() && !may_see_event(&self.call.caller, &record.event) {
+        if !may_see_event(&self.call.caller, &record.event) {
             self.redactor.hide_of_event(&self.state, record, &mut text);
         }
         text

@@ -10,9 +10,8 @@ use serde_json::{Value, json};
 
 use super::call::MarathonCall;
 use super::catalog::{AppCatalog, AppEntry};
+use crate::model::allocation::AllocStatus;
 use crate::model::marathon::{Declaration, DefinitionKind};
-use crate::query::passwords::ReportRedactor;
-use crate::state::State;
 use crate::view::time::Time;
 
 #[derive(Debug, Default)]
@@ -47,14 +46,9 @@ impl JsonWriter {
         self.raw("]");
     }
 
-    pub(super) fn task(
-        &mut self,
-        state: &State,
-        redactor: &mut ReportRedactor,
-        task: &MarathonTaskView<'_>,
-    ) {
+    pub(super) fn task(&mut self, catalog: &AppCatalog<'_>, task: &MarathonTaskView<'_>) {
         let mut cause = task.cause().map(str::to_owned);
-        redactor.hide_of_alloc(state, task.alloc, &mut cause);
+        catalog.redactor.hide_of_alloc(catalog.state, task.alloc, &mut cause);
         task.write(&mut self.0, cause.as_deref());
     }
 
@@ -119,10 +113,9 @@ impl JsonWriter {
         if embed.readiness {
             self.field("readinessCheckResults", &readiness(catalog, entry));
         }
-        let mut redactor = ReportRedactor::default();
         if embed.tasks {
             self.raw(",\"tasks\":");
-            self.list(&tasks, |out, task| out.task(catalog.state, &mut redactor, task));
+            self.list(&tasks, |out, task| out.task(catalog, task));
         }
         if embed.failure {
             let failures = catalog
@@ -130,8 +123,10 @@ impl JsonWriter {
                 .allocs_of(entry.job_id)
                 .filter_map(|alloc| Some((entry.task(alloc, &ports).failure()?, alloc)));
             if let Some(((_, mut last), alloc)) = failures.max_by_key(|((at, _), _)| *at) {
-                if let Value::String(message) = &mut last["message"] {
-                    redactor.hide_of_alloc(catalog.state, alloc, [message]);
+                let is_reported =
+                    alloc.status != AllocStatus::Lost || !alloc.message.reports().is_empty();
+                if is_reported && let Value::String(message) = &mut last["message"] {
+                    catalog.redactor.hide_of_alloc(catalog.state, alloc, [message]);
                 }
                 self.field("lastTaskFailure", &last);
             }

@@ -15,7 +15,6 @@ use super::reply::{MarathonError, MarathonResult, raw_json, with_warnings};
 use crate::model::access::Verb;
 use crate::model::marathon::{DefinitionKind, safe_path};
 use crate::model::name::AllocId;
-use crate::query::passwords::ReportRedactor;
 use crate::state::marathon::MarathonChange;
 
 /// The tasks of these apps as JSON, or as text if the client asks for that.
@@ -35,11 +34,8 @@ fn list_response<'c>(
     let apps: Vec<_> = apps.map(|app| (service_ports(app.job.spec()), app)).collect();
     let tasks: Vec<MarathonTaskView<'_>> =
         apps.iter().flat_map(|(ports, app)| app.tasks(ports)).collect();
-    let mut redactor = ReportRedactor::default();
     raw_json(JsonWriter::wrapped("tasks", |out| {
-        out.list(tasks.iter().filter(is_wanted), |out, task| {
-            out.task(catalog.state, &mut redactor, task)
-        })
+        out.list(tasks.iter().filter(is_wanted), |out, task| out.task(catalog, task))
     }))
 }
 
@@ -169,12 +165,11 @@ async fn kill(call: MarathonCall, victims: KillTargets) -> MarathonResult {
         let mut allocs = Vec::new();
         let mut shown = Vec::new();
         let mut has_data = false;
-        let mut redactor = ReportRedactor::default();
         victims.find(call, catalog, |app, tasks| {
             has_data |= app.job.spec().has_local_data();
             for task in tasks {
                 let mut out = JsonWriter::default();
-                out.task(catalog.state, &mut redactor, task);
+                out.task(catalog, task);
                 allocs.push(task.alloc.id);
                 shown.push(out.0);
             }

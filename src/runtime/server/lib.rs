@@ -53,7 +53,7 @@ pub use self::access::admission::AdmissionService;
 pub use self::agents::call::{AgentCall, AgentCallError, AgentInput, SessionOpener};
 pub use self::agents::expected_image::expected_image;
 pub use self::agents::images::look_up_image;
-pub use self::agents::passwords::{ReportRedactor, job_passwords};
+pub use self::agents::passwords::{ReportRedactor, hide_reports, job_passwords};
 pub use self::agents::service::AgentService;
 pub use self::agents::sessions::{SessionChannels, SessionError};
 pub use self::agents::usage::{AgentUsage, NodeInfo};

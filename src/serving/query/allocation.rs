@@ -11,7 +11,7 @@ use crate::planner::dependencies::waits_for;
 use crate::planner::scheduler::{
     PlacementExplanation, explain, explain_replica, refusal_when_empty,
 };
-use crate::query::passwords::ReportRedactor;
+use crate::query::passwords::{ReportRedactor, hide_reports};
 use crate::state::{Job, State};
 use crate::view::allocation::{
     AllocationRow, AllocationState, AllocationStatus, CheckRow, CheckRowKind, NoteRow, TaskRow,
@@ -184,19 +184,19 @@ pub struct RowBuilder<'s> {
     state: &'s State,
     /// Why nodes can't take replicas of a job, and how many may be placed now.
     explained: BTreeMap<JobId, (PlacementExplanation, usize)>,
-    redactor: ReportRedactor,
+    redactor: &'s ReportRedactor,
 }
 
 impl<'s> RowBuilder<'s> {
-    pub fn new(state: &'s State) -> Self {
-        Self { state, explained: BTreeMap::new(), redactor: ReportRedactor::default() }
+    pub fn new(state: &'s State, redactor: &'s ReportRedactor) -> Self {
+        Self { state, explained: BTreeMap::new(), redactor }
     }
 
     /// The entry as a row; none if it no longer exists.
     pub fn row(&mut self, entry: &AllocationEntry) -> Option<AllocationRow> {
         if entry.key.alloc != NOT_PLACED {
             let alloc = self.state.alloc(entry.key.alloc)?;
-            return Some(row(self.state, alloc, &mut self.redactor));
+            return Some(row(self.state, alloc, self.redactor));
         }
         let job = self.state.job(&entry.key.job)?;
         let index = entry.key.index;
@@ -261,7 +261,7 @@ pub fn state_of(alloc: &Allocation) -> AllocationState {
 }
 
 /// An allocation as a row.
-pub fn row(state: &State, alloc: &Allocation, redactor: &mut ReportRedactor) -> AllocationRow {
+pub fn row(state: &State, alloc: &Allocation, redactor: &ReportRedactor) -> AllocationRow {
     let mut ports: BTreeMap<_, _> =
         alloc.grant.ports.iter().map(|(name, port)| (name.to_string(), *port)).collect();
     let mut port_addresses = port_addresses(state, alloc);
@@ -272,12 +272,9 @@ pub fn row(state: &State, alloc: &Allocation, redactor: &mut ReportRedactor) -> 
             port_addresses.insert(port.name.to_string(), endpoint.ip().to_string());
         }
     }
-    let mut message = message(alloc);
     let mut checks: Vec<_> =
         ordered_tasks(state, alloc).flat_map(|(name, task)| checks(name, task)).collect();
-    let texts = checks.iter_mut().map(|check| &mut check.message);
-    let texts = texts.chain(alloc.message.quotes_report().then_some(&mut message));
-    redactor.hide_of_alloc(state, alloc, texts);
+    redactor.hide_of_alloc(state, alloc, checks.iter_mut().map(|check| &mut check.message));
     AllocationRow {
         project: alloc.job.project.to_string(),
         job: alloc.job.name.to_string(),
@@ -304,7 +301,7 @@ pub fn row(state: &State, alloc: &Allocation, redactor: &mut ReportRedactor) -> 
             .filter(|total| *total > alloc.restarts() && !alloc.ended()),
         started_at: alloc.started_at().map(Into::into),
         created_at: Some(alloc.created_at.into()),
-        message,
+        message: shown_message(state, alloc, redactor),
         reason_code: match alloc.desired {
             Desired::Stop(reason) => reason.reason_code(),
             Desired::Run if alloc.disconnected_at.is_some() => Some("disconnected".to_owned()),
@@ -332,6 +329,19 @@ pub fn message(alloc: &Allocation) -> String {
     }
 }
 
+/// Its [`message`] as a caller may see it.
+pub(crate) fn shown_message(
+    state: &State,
+    alloc: &Allocation,
+    redactor: &ReportRedactor,
+) -> String {
+    let mut text = message(alloc);
+    hide_reports(&mut text, alloc.message.reports(), |report| {
+        redactor.hide_of_alloc(state, alloc, [report]);
+    });
+    text
+}
+
 /// Its tasks, in the order of the job file.
 pub(crate) fn ordered_tasks<'s>(
     state: &'s State,
@@ -345,10 +355,9 @@ pub(crate) fn ordered_tasks<'s>(
 }
 
 /// The details of an allocation.
-pub fn status(state: &State, alloc: &Allocation) -> AllocationStatus {
-    let mut redactor = ReportRedactor::default();
+pub fn status(state: &State, alloc: &Allocation, redactor: &ReportRedactor) -> AllocationStatus {
     let mut status = AllocationStatus {
-        row: row(state, alloc, &mut redactor),
+        row: row(state, alloc, redactor),
         tasks: ordered_tasks(state, alloc)
             .map(|(name, task)| task_row(name.as_str(), task))
             .collect(),
@@ -372,10 +381,13 @@ pub fn status(state: &State, alloc: &Allocation) -> AllocationStatus {
             })
             .collect(),
     };
-    let notes = status.notes.iter_mut().zip(&alloc.notes);
-    let notes = notes.filter(|(_, note)| note.text.quotes_report()).map(|(row, _)| &mut row.text);
+    for (row, note) in status.notes.iter_mut().zip(&alloc.notes) {
+        hide_reports(&mut row.text, note.text.reports(), |report| {
+            redactor.hide_of_alloc(state, alloc, [report]);
+        });
+    }
     let tasks = status.tasks.iter_mut().flat_map(|task| [&mut task.error, &mut task.output_tail]);
-    redactor.hide_of_alloc(state, alloc, notes.chain(tasks));
+    redactor.hide_of_alloc(state, alloc, tasks);
     status
 }
 

@@ -8,7 +8,7 @@ use crate::model::reason::Reason;
 use crate::model::time::Timestamp;
 use crate::planner::progress::{ProgressReport, progress};
 use crate::query::job::failures_of_version;
-use crate::query::passwords::ReportRedactor;
+use crate::query::passwords::{ReportRedactor, hide_reports};
 use crate::state::{Job, State};
 use crate::view::deployment::{DeploymentProgress, DeploymentRow, DeploymentWait};
 use crate::view::reason::Render;
@@ -19,16 +19,27 @@ const SHOWN_WITH_JOB: usize = 3;
 /// Maximum number of failures that are shown with a deployment: usually all have the same cause.
 const FAILURES_SHOWN: usize = 3;
 
-/// The sentence of a deployment's reason, without passwords.
-pub(crate) fn sentence(state: &State, deployment: &Deployment, reason: &Reason) -> String {
+/// The sentence of a deployment's reason, as a caller may see it.
+pub(crate) fn sentence(
+    state: &State,
+    deployment: &Deployment,
+    reason: &Reason,
+    redactor: &ReportRedactor,
+) -> String {
     let mut text = reason.sentence();
-    let quoted = reason.quotes_report().then_some(&mut text);
-    ReportRedactor::default().hide_of_version(state, &deployment.job, deployment.version, quoted);
+    hide_reports(&mut text, reason.reports(), |report| {
+        redactor.hide_of_version(state, &deployment.job, deployment.version, [report]);
+    });
     text
 }
 
 /// A deployment as a row.
-pub fn row(state: &State, now: Timestamp, deployment: &Deployment) -> DeploymentRow {
+pub fn row(
+    state: &State,
+    now: Timestamp,
+    deployment: &Deployment,
+    redactor: &ReportRedactor,
+) -> DeploymentRow {
     let job = state.job(&deployment.job);
     let newest = job.filter(|job| job.deployments.last() == Some(&deployment.id));
     let mut progress = newest.map(|job| progress(state, now, job, deployment));
@@ -41,7 +52,7 @@ pub fn row(state: &State, now: Timestamp, deployment: &Deployment) -> Deployment
     });
     let mut waits = progress.as_mut().and_then(|progress| progress.waits.take());
     let what = waits.as_mut().map(|wait| &mut wait.what);
-    ReportRedactor::default().hide_of_job(state, &deployment.job, what);
+    redactor.hide_of_job(state, &deployment.job, what);
     DeploymentRow {
         id: deployment.id.to_string(),
         project: deployment.job.project.to_string(),
@@ -52,11 +63,11 @@ pub fn row(state: &State, now: Timestamp, deployment: &Deployment) -> Deployment
             .map_or("", |job| job.spec_of(deployment.version).update.strategy.as_str())
             .to_owned(),
         status: deployment.status.into(),
-        reason: sentence(state, deployment, &deployment.reason),
+        reason: sentence(state, deployment, &deployment.reason, redactor),
         reason_code: deployment.reason.reason_code(),
         cause: reverted_by
             .is_some()
-            .then(|| sentence(state, deployment, &deployment.reason.without_revert())),
+            .then(|| sentence(state, deployment, &deployment.reason.without_revert(), redactor)),
         progress: progress.as_ref().map(|progress| DeploymentProgress {
             wanted: progress.wanted,
             updated: progress.updated,
@@ -81,12 +92,18 @@ pub fn row(state: &State, now: Timestamp, deployment: &Deployment) -> Deployment
 }
 
 /// A deployment as a row, with the failures of its replicas.
-pub fn status(state: &State, now: Timestamp, deployment: &Deployment) -> DeploymentRow {
-    let mut row = row(state, now, deployment);
+pub fn status(
+    state: &State,
+    now: Timestamp,
+    deployment: &Deployment,
+    redactor: &ReportRedactor,
+) -> DeploymentRow {
+    let mut row = row(state, now, deployment, redactor);
     if deployment.status == DeploymentStatus::Failed
         && let Some(job) = state.job(&deployment.job)
     {
-        row.failures = failures_of_version(state, &deployment.job, job, deployment.version);
+        row.failures =
+            failures_of_version(state, &deployment.job, job, deployment.version, redactor);
         row.failures.truncate(FAILURES_SHOWN);
     }
     row
@@ -129,7 +146,12 @@ pub(crate) fn step_warnings(state: &State, spec: &JobSpec) -> Vec<String> {
 }
 
 /// The latest deployments of a job, newest first.
-pub fn latest(state: &State, now: Timestamp, job: &Job) -> Vec<DeploymentRow> {
+pub fn latest(
+    state: &State,
+    now: Timestamp,
+    job: &Job,
+    redactor: &ReportRedactor,
+) -> Vec<DeploymentRow> {
     let newest = state.deployments_of(job).rev().take(SHOWN_WITH_JOB);
-    newest.map(|deployment| status(state, now, deployment)).collect()
+    newest.map(|deployment| status(state, now, deployment, redactor)).collect()
 }

@@ -8,6 +8,7 @@ use crate::model::dependency::DependencyCondition;
 use crate::model::image::ImageConfig;
 use crate::model::job::{JobKind, JobSpec, TaskSpec, UpdateOrder};
 use crate::model::reason::Reason;
+use crate::query::passwords::ReportRedactor;
 use crate::query::volumes::writers::overlapping_update;
 use crate::state::{Job, State};
 use crate::view::job::PinnedImage;
@@ -36,8 +37,8 @@ pub fn pinned(job: &Job, version: u64) -> Vec<PinnedImage> {
 }
 
 /// The warnings for the status of a job.
-pub fn warnings(state: &State, job: &Job) -> Vec<String> {
-    let mut warnings = start_warnings(state, job);
+pub fn warnings(state: &State, job: &Job, redactor: &ReportRedactor) -> Vec<String> {
+    let mut warnings = start_warnings(state, job, redactor);
     warnings.extend(unchecked_dependencies(state, job.spec()));
     warnings.extend(old_agents(state, job.spec()));
     warnings.extend(super::pushed_image::outdated_warning(state, job));
@@ -46,7 +47,7 @@ pub fn warnings(state: &State, job: &Job) -> Vec<String> {
 
 /// Those that are only known once a replica has started: of what its images declare, of images that
 /// differ or are missing, and of the anonymous volumes that it lacks.
-pub fn start_warnings(state: &State, job: &Job) -> Vec<String> {
+pub fn start_warnings(state: &State, job: &Job, redactor: &ReportRedactor) -> Vec<String> {
     let spec = job.spec();
     let of_task =
         |task: &TaskSpec| Some(of_config(state, spec, task, &job.pin(task.image()?.0)?.config));
@@ -70,7 +71,6 @@ pub fn start_warnings(state: &State, job: &Job) -> Vec<String> {
         let ready = state.live_of(&id).filter(|alloc| {
             alloc.available() && alloc.tasks.values().all(|task| task.phase != TaskPhase::Ended)
         });
-        let mut redactor = crate::query::passwords::ReportRedactor::default();
         let warned = ready.filter_map(|alloc| match &*alloc.message {
             Reason::Text(text) if !text.is_empty() => {
                 let mut text = text.clone();

@@ -28,16 +28,22 @@ fn span(length: Millis) -> String {
     }
 }
 
-/// A text of an incident's last failure, without passwords.
-fn shown(state: &State, job: &Job, incident: &Incident, text: &str) -> String {
+/// A text of an incident's last failure, as a caller may see it.
+fn shown(
+    state: &State,
+    job: &Job,
+    incident: &Incident,
+    text: &str,
+    redactor: &ReportRedactor,
+) -> String {
     let mut text = text.to_owned();
     let version = incident.last.version;
-    ReportRedactor::default().hide_of_version(state, &job.spec().id(), version, [&mut text]);
+    redactor.hide_of_version(state, &job.spec().id(), version, [&mut text]);
     text
 }
 
 /// For example `restarted 14 times in 8 minutes; last: exit code 1`.
-pub fn summary(state: &State, job: &Job, incident: &Incident) -> String {
+pub fn summary(state: &State, job: &Job, incident: &Incident, redactor: &ReportRedactor) -> String {
     let Incident { first_at, failures, restarts, oom_kills, last, .. } = incident;
     let survived = incident.survived_kills.unwrap_or(0);
     let mut text = match restarts {
@@ -56,7 +62,7 @@ pub fn summary(state: &State, job: &Job, incident: &Incident) -> String {
     }
     let has_several = job.spec_of(last.version).tasks.len() > 1;
     let task = if has_several { format!("{}: ", last.task) } else { String::new() };
-    let reason = shown(state, job, incident, &last.reason);
+    let reason = shown(state, job, incident, &last.reason, redactor);
     text.push_str(&format!("; last: {task}{}", reason.lines().next().unwrap_or_default()));
     if !job.runs_current(last.version) {
         text.push_str(&format!(" (version {})", last.version));
@@ -71,6 +77,7 @@ pub fn row(
     id: &JobId,
     job: &Job,
     incident: &Incident,
+    redactor: &ReportRedactor,
 ) -> IncidentRow {
     let last = &incident.last;
     let since = Time(last.at - OUTPUT_BEFORE);
@@ -83,13 +90,13 @@ pub fn row(
         failures: incident.failures.saturating_add(incident.survived_kills.unwrap_or(0)),
         oom_kills: incident.oom_kills,
         ongoing: job.active() && incident.is_ongoing(now),
-        summary: summary(state, job, incident),
+        summary: summary(state, job, incident, redactor),
         index: last.index,
         allocation: last.alloc.to_string(),
         node: last.node.to_string(),
         task: last.task.to_string(),
         version: last.version,
-        output_tail: shown(state, job, incident, &last.output_tail),
+        output_tail: shown(state, job, incident, &last.output_tail, redactor),
         next_step: NextStep {
             command: format!("orch logs {id}.{} --since {since} --until {until}", last.index),
             why: "show the output before the last failure".to_owned(),
@@ -98,7 +105,11 @@ pub fn row(
 }
 
 /// A warning if the metrics of running tasks can't be read.
-pub(crate) fn scrape_warning(state: &State, id: &JobId) -> Option<String> {
+pub(crate) fn scrape_warning(
+    state: &State,
+    id: &JobId,
+    redactor: &ReportRedactor,
+) -> Option<String> {
     let mut failing = state.live_of(id).filter(|alloc| alloc.is_active()).filter_map(|alloc| {
         let mut running = alloc.tasks.values().filter(|task| task.phase == TaskPhase::Running);
         Some((alloc.index, &running.find(|task| !task.scrape_error.is_empty())?.scrape_error))
@@ -109,6 +120,6 @@ pub(crate) fn scrape_warning(state: &State, id: &JobId) -> Option<String> {
         count => format!(" and {count} more"),
     };
     let mut error = error.to_string();
-    ReportRedactor::default().hide_of_job(state, id, [&mut error]);
+    redactor.hide_of_job(state, id, [&mut error]);
     Some(format!("can't scrape the metrics of {}.{index}{more}: {error}", id.name))
 }

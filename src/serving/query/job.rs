@@ -59,7 +59,7 @@ pub struct ReplicaCounts {
 }
 
 /// The runs of a workflow that have not ended.
-fn count_runs(state: &State, id: &JobId) -> ReplicaCounts {
+fn count_runs(state: &State, id: &JobId, redactor: &ReportRedactor) -> ReplicaCounts {
     let desired = state.runs().active_of(id).len() as u32;
     let last = state.runs().of(id).next_back();
     let failed = last.filter(|run| run.status == RunStatus::Failed);
@@ -70,7 +70,7 @@ fn count_runs(state: &State, id: &JobId) -> ReplicaCounts {
         healthy: desired,
         up_to_date: desired,
         failing: u32::from(failed.is_some()),
-        trouble: failed.map(|run| format!("{}: {}", run.id, run::reason(state, run))),
+        trouble: failed.map(|run| format!("{}: {}", run.id, run::reason(state, run, redactor))),
         ..ReplicaCounts::default()
     }
 }
@@ -115,9 +115,9 @@ fn count_steady(state: &State, id: &JobId, job: &Job) -> Option<ReplicaCounts> {
     })
 }
 
-fn count(state: &State, id: &JobId, job: &Job) -> ReplicaCounts {
+fn count(state: &State, id: &JobId, job: &Job, redactor: &ReportRedactor) -> ReplicaCounts {
     if job.spec().kind == JobKind::Workflow {
-        return count_runs(state, id);
+        return count_runs(state, id, redactor);
     }
     if job.spec().kind == JobKind::Framework {
         return count_tasks(state, id, job);
@@ -180,7 +180,7 @@ fn count(state: &State, id: &JobId, job: &Job) -> ReplicaCounts {
         counts.up_to_date = counts.up_to_date.saturating_sub(current.count() as u32);
     }
     if has_scrape_error {
-        counts.scrape_warning = incident::scrape_warning(state, id);
+        counts.scrape_warning = incident::scrape_warning(state, id, redactor);
     }
     let failing: Vec<&Allocation> =
         if may_fail { failing(state, id, job).collect() } else { Vec::new() };
@@ -189,7 +189,11 @@ fn count(state: &State, id: &JobId, job: &Job) -> ReplicaCounts {
     counts.trouble = worst
         .or(with_error)
         .or(with_message)
-        .map(|alloc| format!("{}.{}: {}", id.name, alloc.index, trouble(alloc)))
+        .map(|alloc| {
+            let mut text = trouble(alloc);
+            redactor.hide_of_job(state, id, [&mut text]);
+            format!("{}.{}: {text}", id.name, alloc.index)
+        })
         .or_else(|| if job.active() { waits_for(state, job) } else { None });
     counts
 }
@@ -226,18 +230,32 @@ fn failing<'s>(
 }
 
 /// A job as a row.
-pub fn row(state: &State, now: Timestamp, id: &JobId, job: &Job) -> JobRow {
-    row_of(state, now, id, job, &count(state, id, job))
+pub fn row(
+    state: &State,
+    now: Timestamp,
+    id: &JobId,
+    job: &Job,
+    redactor: &ReportRedactor,
+) -> JobRow {
+    row_of(state, now, id, job, &count(state, id, job, redactor), redactor)
 }
 
-fn row_of(state: &State, now: Timestamp, id: &JobId, job: &Job, counts: &ReplicaCounts) -> JobRow {
+fn row_of(
+    state: &State,
+    now: Timestamp,
+    id: &JobId,
+    job: &Job,
+    counts: &ReplicaCounts,
+    redactor: &ReportRedactor,
+) -> JobRow {
     let batch = matches!(job.spec().kind, JobKind::Batch { .. } | JobKind::Workflow);
     let missing = counts.desired.saturating_sub(counts.live);
-    let incident = job.ongoing_incident(now).map(|one| incident::summary(state, job, one));
+    let incident =
+        job.ongoing_incident(now).map(|one| incident::summary(state, job, one, redactor));
     let outdated = state.outdated_value(id, job).map(|value| value.to_string());
     let notice = outdated.or_else(|| incident.clone()).or_else(|| counts.scrape_warning.clone());
     let message = match &counts.trouble {
-        Some(trouble) => without_passwords(state, id, trouble.clone()),
+        Some(trouble) => trouble.clone(),
         None if missing > 0 && !batch => {
             let desired = counts.desired;
             format!("{missing} of {desired} replicas not placed; see: orch status {id}")
@@ -267,28 +285,42 @@ fn row_of(state: &State, now: Timestamp, id: &JobId, job: &Job, counts: &Replica
 }
 
 /// The summary of a job.
-pub fn sentence(state: &State, now: Timestamp, id: &JobId, job: &Job) -> String {
-    let counts = &count(state, id, job);
+pub fn sentence(
+    state: &State,
+    now: Timestamp,
+    id: &JobId,
+    job: &Job,
+    redactor: &ReportRedactor,
+) -> String {
+    let counts = &count(state, id, job, redactor);
     let missing = &missing(state, id, job);
-    without_passwords(state, id, SummaryInput { state, now, id, job, counts, missing }.sentence())
+    SummaryInput { state, now, id, job, counts, missing, redactor }.sentence()
 }
 
-fn without_passwords(state: &State, id: &JobId, mut text: String) -> String {
-    ReportRedactor::default().hide_of_job(state, id, [&mut text]);
-    text
-}
-
-/// The status of a job, without passwords.
-pub fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> JobStatus {
+/// The status of a job, without the passwords in its file.
+pub fn status(
+    state: &State,
+    now: Timestamp,
+    id: &JobId,
+    job: &Job,
+    redactor: &ReportRedactor,
+) -> JobStatus {
     let entries = allocation::entries(state, id, job, false);
     let missing = missing_of(state, id, job, &entries);
     let unplaced = (!missing.is_empty()).then(|| unplaced(state, job.spec(), missing.len() as u32));
-    let mut rows = RowBuilder::new(state);
-    let counts = count(state, id, job);
-    let subject = SummaryInput { state, now, id, job, counts: &counts, missing: &missing };
+    let mut rows = RowBuilder::new(state, redactor);
+    let counts = count(state, id, job, redactor);
+    let subject =
+        SummaryInput { state, now, id, job, counts: &counts, missing: &missing, redactor };
     let is_workflow = job.spec().kind == JobKind::Workflow;
     let runs = if is_workflow {
-        state.runs().of(id).rev().take(RUNS_SHOWN).map(|one| run::row(state, now, one)).collect()
+        state
+            .runs()
+            .of(id)
+            .rev()
+            .take(RUNS_SHOWN)
+            .map(|one| run::row(state, now, one, redactor))
+            .collect()
     } else {
         Vec::new()
     };
@@ -296,11 +328,10 @@ pub fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> JobStatus
     let failures = if is_workflow {
         Vec::new()
     } else {
-        let mut redactor = ReportRedactor::default();
         failing(state, id, job)
             .chain(restarting(state, id).filter(|a| !allocation::is_steady(state, job, a)))
             .chain(of_failed_batch(state, id, job))
-            .flat_map(|alloc| failures_of(state, alloc, &mut redactor))
+            .flat_map(|alloc| failures_of(state, alloc, redactor))
             .take(API_FAILURES_SHOWN_MAX)
             .collect()
     };
@@ -312,19 +343,18 @@ pub fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> JobStatus
         crate::view::autoscale::status(policy, scaling, blocked.map(|why| why.message.as_str()))
     });
     let (volumes, volume_warnings) = crate::volumes::records::of_job(state, id, job);
-    let sentence = without_passwords(state, id, subject.sentence());
     JobStatus {
         derived_from: job.derived_from(),
         volumes,
-        row: row_of(state, now, id, job, &counts),
+        row: row_of(state, now, id, job, &counts, redactor),
         sentence: match state.topic_problem(job.spec()) {
             Some(why) if job.active() => {
-                format!("{}; {why}", sentence.trim_end_matches('.'))
+                format!("{}; {why}", subject.sentence().trim_end_matches('.'))
             }
-            _ => sentence,
+            _ => subject.sentence(),
         },
         source: super::source::of_job(state, now, id),
-        deployments: deployment::latest(state, now, job),
+        deployments: deployment::latest(state, now, job, redactor),
         spec: passwords::hidden_file(state, job.spec()),
         purged: job.purged,
         allocations: entries
@@ -334,16 +364,19 @@ pub fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> JobStatus
             .collect(),
         unplaced: unplaced.flatten(),
         failures,
-        incidents: job.incidents().map(|one| incident::row(state, now, id, job, one)).collect(),
+        incidents: job
+            .incidents()
+            .map(|one| incident::row(state, now, id, job, one, redactor))
+            .collect(),
         anomalies: anomalies.map(|one| crate::view::anomaly::row(one)).collect(),
         autoscale,
         can_roll_back: state.rollback_target(job, None).is_some(),
         exposed: exposed(state, job),
         runs,
-        schedules: run::schedules(state, now, id, job),
+        schedules: run::schedules(state, now, id, job, redactor),
         unmet: job.current().marathon.as_ref().map(|known| known.unmet.clone()).unwrap_or_default(),
         images: image::pinned(job, job.current().version),
-        warnings: image::warnings(state, job)
+        warnings: image::warnings(state, job, redactor)
             .into_iter()
             .chain(crate::volumes::unused_data::of_job(state, id, job))
             .chain(volume_warnings)
@@ -351,9 +384,9 @@ pub fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> JobStatus
             .chain(crate::release::warnings(state, id))
             .chain(outdated_nodes(state, job))
             .chain(crate::network_warnings::of_replicas(state, job.spec()))
-            .chain(incident::scrape_warning(state, id))
+            .chain(incident::scrape_warning(state, id, redactor))
             .collect(),
-        start_warnings: image::start_warnings(state, job),
+        start_warnings: image::start_warnings(state, job, redactor),
         framework: framework::status(state, id, job),
         blocked_by: blocking_job(state, job),
         restarts_jobs: state
@@ -453,6 +486,7 @@ pub(crate) fn failures_of_version(
     id: &JobId,
     job: &Job,
     version: u64,
+    redactor: &ReportRedactor,
 ) -> Vec<Failure> {
     let mut last = BTreeMap::new();
     for alloc in state.allocs_of(id).filter(|alloc| allocation::runs_version(job, alloc, version)) {
@@ -462,11 +496,10 @@ pub(crate) fn failures_of_version(
             last.insert(alloc.index, alloc);
         }
     }
-    let mut redactor = ReportRedactor::default();
-    last.into_values().flat_map(|alloc| failures_of(state, alloc, &mut redactor)).collect()
+    last.into_values().flat_map(|alloc| failures_of(state, alloc, redactor)).collect()
 }
 
-fn failures_of(state: &State, alloc: &Allocation, redactor: &mut ReportRedactor) -> Vec<Failure> {
+fn failures_of(state: &State, alloc: &Allocation, redactor: &ReportRedactor) -> Vec<Failure> {
     let wrong = |task: &TaskState| {
         !task.error.is_empty()
             || !task.output_tail.is_empty()
@@ -484,11 +517,7 @@ fn failures_of(state: &State, alloc: &Allocation, redactor: &mut ReportRedactor)
         node: alloc.node.to_string(),
         task: task.to_owned(),
         state: allocation::state_of(alloc),
-        error: if state.error.is_empty() {
-            allocation::message(alloc)
-        } else {
-            state.error.clone()
-        },
+        error: state.error.clone(),
         exit_code: if asked(state) { None } else { state.exit_code },
         oom_killed: state.oom_killed,
         restarts: state.restarts,
@@ -504,6 +533,9 @@ fn failures_of(state: &State, alloc: &Allocation, redactor: &mut ReportRedactor)
     }
     let texts = failures.iter_mut().flat_map(|one| [&mut one.error, &mut one.output_tail]);
     redactor.hide_of_alloc(state, alloc, texts);
+    for failure in failures.iter_mut().filter(|one| one.error.is_empty()) {
+        failure.error = allocation::shown_message(state, alloc, redactor);
+    }
     failures
 }
 
@@ -692,7 +724,12 @@ fn never_fits(state: &State, spec: &JobSpec) -> Option<String> {
 }
 
 /// A job's versions, newest first.
-pub fn versions(state: &State, job: &Job, show_passwords: bool) -> Vec<JobVersionRow> {
+pub fn versions(
+    state: &State,
+    job: &Job,
+    show_passwords: bool,
+    redactor: &ReportRedactor,
+) -> Vec<JobVersionRow> {
     let hidden = (!show_passwords).then(|| passwords::of_job(state, job.spec()));
     let changes =
         |before: &JobSpec, after: &JobSpec| diff::of_jobs(Some(before), after, hidden.as_ref());
@@ -718,7 +755,7 @@ pub fn versions(state: &State, job: &Job, show_passwords: bool) -> Vec<JobVersio
             deployment: deployment(version.version).map(|known| VersionDeployment {
                 id: known.id.to_string(),
                 status: known.status.into(),
-                reason: deployment::sentence(state, known, &known.reason),
+                reason: deployment::sentence(state, known, &known.reason, redactor),
             }),
             changes: before
                 .replace(&version.spec)

@@ -4,6 +4,7 @@ use crate::model::capability::Capabilities;
 use crate::model::node::{Node, NodeState};
 use crate::model::reason::Reason;
 use crate::model::time::Timestamp;
+use crate::query::passwords::ReportRedactor;
 use crate::query::{allocation, drain};
 use crate::rpc::v1::NodeStats;
 use crate::server::AgentUsage;
@@ -67,9 +68,14 @@ pub fn row_with_heartbeat(
 }
 
 /// The details of a node.
-pub fn status(state: &State, node: &Node, usage: &AgentUsage, now: Timestamp) -> NodeStatus {
+pub fn status(
+    state: &State,
+    node: &Node,
+    usage: &AgentUsage,
+    now: Timestamp,
+    redactor: &ReportRedactor,
+) -> NodeStatus {
     let stats = usage.nodes.get(&node.name).and_then(|info| info.stats.as_ref());
-    let mut redactor = crate::server::ReportRedactor::default();
     NodeStatus {
         row: row_with_heartbeat(state, node, usage, now),
         capabilities: node.capabilities.as_ref().map(Capabilities::to_strings),
@@ -85,7 +91,7 @@ pub fn status(state: &State, node: &Node, usage: &AgentUsage, now: Timestamp) ->
         placed: state
             .allocs_on(&node.name)
             .filter(|alloc| !alloc.ended())
-            .map(|alloc| allocation::row(state, alloc, &mut redactor))
+            .map(|alloc| allocation::row(state, alloc, redactor))
             .collect(),
     }
 }

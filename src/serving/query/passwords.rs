@@ -14,8 +14,9 @@ use crate::jobfile::{Format, read, writer};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::job::JobSpec;
 use crate::model::name::JobId;
+use crate::model::reason::Reason;
 use crate::query::diff;
-pub use crate::server::{ReportRedactor, job_passwords as of_job};
+pub use crate::server::{ReportRedactor, hide_reports, job_passwords as of_job};
 use crate::state::{Event, State};
 use crate::view::job::FieldChange;
 
@@ -28,7 +29,19 @@ pub fn may_see(caller: &Caller, id: &JobId) -> bool {
 
 /// Whether a caller may see the passwords in an event.
 pub fn may_see_event(caller: &Caller, event: &Event) -> bool {
-    event.job().map_or_else(|| caller.may(WRITE, event.project()), |id| may_see(caller, id))
+    match (event, event.job()) {
+        (Event::PlanChanged { message: Reason::PlanFailed { job, .. }, .. }, _) => {
+            may_see(caller, job)
+        }
+        (_, Some(job)) => may_see(caller, job),
+        (_, None) => caller.may(WRITE, event.project()),
+    }
+}
+
+/// Hides the passwords in reported texts, except those that a caller may see.
+pub fn redactor_for(caller: &Caller) -> ReportRedactor {
+    let caller = caller.clone();
+    ReportRedactor::except(move |id| may_see(&caller, id))
 }
 
 /// Refuses a caller that may not see them.

@@ -10,6 +10,7 @@ use crate::model::quota::Measure;
 use crate::model::resources::Resources;
 use crate::model::time::Timestamp;
 use crate::planner::scheduler::share;
+use crate::query::passwords::ReportRedactor;
 use crate::query::{job, ownership, unplaced};
 use crate::state::{Job, State};
 use crate::view::project::{ProjectRow, ProjectStatus, QuotaRow, WaitingJob};
@@ -82,7 +83,12 @@ pub fn row(state: &State, project: &Project, capacity: Resources) -> ProjectRow 
 }
 
 /// The status of a project.
-pub fn status(state: &State, now: Timestamp, name: &ProjectName) -> Option<ProjectStatus> {
+pub fn status(
+    state: &State,
+    now: Timestamp,
+    name: &ProjectName,
+    redactor: &ReportRedactor,
+) -> Option<ProjectStatus> {
     let row = row(state, state.projects().get(name)?, state.capacity());
     let mut jobs: Vec<_> = waiting(state, name).collect();
     jobs.sort_by_key(|(_, job, _)| (Reverse(job.spec().priority), job.current().at));
@@ -92,7 +98,7 @@ pub fn status(state: &State, now: Timestamp, name: &ProjectName) -> Option<Proje
         priority: known.spec().priority,
         since: known.current().at.into(),
         reason: match known.spec().kind {
-            JobKind::Workflow => job::sentence(state, now, id, known),
+            JobKind::Workflow => job::sentence(state, now, id, known, redactor),
             _ => unplaced::why_waiting(state, now, known),
         },
     };

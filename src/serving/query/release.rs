@@ -10,6 +10,7 @@ use crate::model::release::{
 use crate::model::time::Timestamp;
 use crate::planner::dependencies::waits_for;
 use crate::planner::restarts::outdated_replicas;
+use crate::query::passwords::ReportRedactor;
 use crate::query::{deployment, job};
 use crate::state::releases::{ReleaseDecision, ReleaseStatus, ReleasedJobStatus};
 use crate::state::{Job, JobVersion, State};
@@ -35,6 +36,7 @@ pub fn row(
     now: Timestamp,
     release: &Release,
     may_read: MayRead<'_>,
+    redactor: &ReportRedactor,
 ) -> Option<ReleaseRow> {
     let is_shown = |name: &JobName| may_read(&release.id.job(name));
     let hidden = release.names().filter(|name| !is_shown(name)).count();
@@ -44,7 +46,7 @@ pub fn row(
     let mut jobs = Vec::new();
     for ((name, status), entry) in state.released_jobs(release).zip(release.jobs.values()) {
         if is_shown(name) {
-            jobs.push(job_row(state, now, release, name, *entry, status));
+            jobs.push(job_row(state, now, release, name, *entry, status, redactor));
         }
     }
     let left = state.removals_left_undone(release);
@@ -134,6 +136,7 @@ fn job_row(
     name: &JobName,
     entry: ReleasedJob,
     status: ReleasedJobStatus,
+    redactor: &ReportRedactor,
 ) -> ReleaseJobRow {
     let id = release.id.job(name);
     let mut row = ReleaseJobRow {
@@ -184,7 +187,7 @@ fn job_row(
     }
     match status {
         ReleasedJobStatus::Deploying => {
-            row.message = progress(state, now, &id, known);
+            row.message = progress(state, now, &id, known, redactor);
             row.blocked_by = job::blocking_job(state, known);
         }
         ReleasedJobStatus::Failed | ReleasedJobStatus::Reverted => {
@@ -193,15 +196,15 @@ fn job_row(
                 .filter(|one| one.status == DeploymentStatus::Failed && is_released(one.version))
                 .max_by_key(|one| one.id);
             row.message = match failed {
-                Some(failed) => deployment::sentence(state, failed, &failed.reason),
-                None => job::row(state, now, &id, known).message,
+                Some(failed) => deployment::sentence(state, failed, &failed.reason, redactor),
+                None => job::row(state, now, &id, known, redactor).message,
             };
         }
         // An undo replaces a failed version at once, and with it the job's own message.
         ReleasedJobStatus::Redefined if release.undone_by.is_some() => {
             let last = known.versions.iter().rfind(|one| one.submitted_as() == after);
             if let Some(last) = last.filter(|last| !last.had_completed) {
-                let failures = job::failures_of_version(state, &id, known, last.version);
+                let failures = job::failures_of_version(state, &id, known, last.version, redactor);
                 let failed = failures.iter().find(|one| one.state == AllocationState::Failed);
                 let error = failed.and_then(|failed| failed.error.lines().next());
                 row.message = error.unwrap_or_default().to_owned();
@@ -213,13 +216,19 @@ fn job_row(
 }
 
 /// What keeps a job from being up.
-fn progress(state: &State, now: Timestamp, id: &JobId, known: &Job) -> String {
+fn progress(
+    state: &State,
+    now: Timestamp,
+    id: &JobId,
+    known: &Job,
+    redactor: &ReportRedactor,
+) -> String {
     let latest = state.latest_deployment(known);
-    let waits = latest.and_then(|latest| deployment::row(state, now, latest).waits);
+    let waits = latest.and_then(|latest| deployment::row(state, now, latest, redactor).waits);
     if let Some(wait) = waits {
         return format!("waiting for {}", wait.what);
     }
-    let message = job::row(state, now, id, known).message;
+    let message = job::row(state, now, id, known, redactor).message;
     if latest.is_none_or(|latest| latest.status != DeploymentStatus::Successful) {
         return message;
     }

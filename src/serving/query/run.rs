@@ -61,15 +61,27 @@ impl Message {
     }
 }
 
-/// The sentence of a run's reason, without passwords.
-pub(crate) fn reason(state: &State, run: &Run) -> String {
+/// The reasons of a run that can quote another job.
+fn child_reasons(run: &Run) -> Vec<&Reason> {
+    let mut all = vec![&run.reason];
+    for (step, known) in run.workflow.steps.iter().zip(&run.steps) {
+        if matches!(step.action, StepAction::Job(_)) {
+            all.push(&known.reason);
+            all.extend(known.cells.iter().map(|(_, cell)| &cell.reason));
+        }
+    }
+    all
+}
+
+/// The sentence of a run's reason, as a caller may see it.
+pub(crate) fn reason(state: &State, run: &Run, redactor: &ReportRedactor) -> String {
     let mut text = run.reason.sentence();
-    ReportRedactor::default().hide_of_run(state, run, [&mut text]);
+    redactor.hide_of_run(state, run, &[&run.reason], [&mut text]);
     text
 }
 
 /// A run as a row.
-pub fn row(state: &State, now: Timestamp, run: &Run) -> RunRow {
+pub fn row(state: &State, now: Timestamp, run: &Run, redactor: &ReportRedactor) -> RunRow {
     let mut message = match run.status {
         _ if run.cleanup_until().is_some() => {
             Message { text: cleanup(now, run), ..Message::of(&run.reason) }
@@ -84,7 +96,7 @@ pub fn row(state: &State, now: Timestamp, run: &Run) -> RunRow {
         _ => Message::of(&run.reason),
     };
     let texts = message.summary.iter_mut().chain([&mut message.text]);
-    ReportRedactor::default().hide_of_run(state, run, texts);
+    redactor.hide_of_run(state, run, &child_reasons(run), texts);
     RunRow {
         project: run.id.job.project.to_string(),
         job: run.id.job.name.to_string(),
@@ -296,10 +308,11 @@ fn of_question(now: Timestamp, run: &Run, question: QuestionRow) -> Message {
 
 /// The tree of a run, with or without the passwords in its inputs.
 pub fn status(state: &State, now: Timestamp, run: &Run, sees_passwords: bool) -> RunStatus {
+    let redactor = &ReportRedactor::except(move |_| sees_passwords);
     let steps = run.workflow.steps.iter().zip(&run.steps).zip(0..);
     let tree = steps.map(|((step, known), index)| step_row(state, now, run, (index, step, known)));
     let mut status = RunStatus {
-        row: row(state, now, run),
+        row: row(state, now, run, redactor),
         inputs: json(&run.inputs),
         outputs: json(&run.outputs),
         tree: tree.collect(),
@@ -311,8 +324,8 @@ pub fn status(state: &State, now: Timestamp, run: &Run, sees_passwords: bool) ->
         texts.extend(step.last_failure.iter_mut().chain([&mut step.message]));
         texts.extend(step.shown.iter_mut().map(|cell| &mut cell.message));
     }
-    ReportRedactor::default().hide_of_run(state, run, texts);
-    if !sees_passwords && let Some(entries) = hidden_entries(state, run) {
+    redactor.hide_of_run(state, run, &child_reasons(run), texts);
+    if !sees_passwords && let Some(entries) = hidden_entries(state, run, redactor) {
         let known = Passwords::hide_inputs(&mut status.inputs);
         let cells = status.tree.iter_mut().flat_map(|step| &mut step.shown);
         let of_cells =
@@ -331,16 +344,17 @@ fn webhook_address(run: &Run) -> Option<&str> {
 }
 
 /// The entries of a run's ledger without passwords; none if they and its inputs have none.
-fn hidden_entries(state: &State, run: &Run) -> Option<Vec<LedgerEntry>> {
+fn hidden_entries(state: &State, run: &Run, redactor: &ReportRedactor) -> Option<Vec<LedgerEntry>> {
     let mut entries: Vec<_> = run.ledger.iter().map(|entry| (**entry).clone()).collect();
     let mut quoting: Vec<_> = entries
         .iter_mut()
-        .filter(|entry| entry.text.quotes_report())
+        .filter(|entry| !entry.text.reports().is_empty())
         .map(|entry| (entry.text.sentence(), entry))
         // `ledger` replaces the whole address.
         .filter(|(text, _)| webhook_address(run).is_none_or(|address| !text.contains(address)))
         .collect();
-    ReportRedactor::default().hide_of_run(state, run, quoting.iter_mut().map(|(text, _)| text));
+    let reasons: Vec<&Reason> = run.ledger.iter().map(|entry| &entry.text).collect();
+    redactor.hide_of_run(state, run, &reasons, quoting.iter_mut().map(|(text, _)| text));
     let mut is_changed = false;
     for (text, entry) in quoting {
         if text != entry.text.sentence() {
@@ -454,7 +468,7 @@ fn step_row(
 /// The ledger of a run without passwords, with the hash after each entry. The stored hashes would
 /// confirm a guess, so a caller that does not see passwords gets those of the entries as shown.
 pub fn ledger(state: &State, run: &Run, server: String, sees_passwords: bool) -> Ledger {
-    let hidden = hidden_entries(state, run);
+    let hidden = hidden_entries(state, run, &ReportRedactor::except(move |_| sees_passwords));
     let mut hash = Digest::default();
     let shown = |text: &str| match webhook_address(run) {
         Some(address) => text.replace(address, "the webhook"),
@@ -470,7 +484,7 @@ pub fn ledger(state: &State, run: &Run, server: String, sees_passwords: bool) ->
             what: entry.what.clone(),
             by: entry.by.clone(),
             text: shown(&entry.text.sentence()),
-            reason_code: entry.text.reason_code(),
+            reason_code: stored.text.reason_code(),
             hash: hash.to_string(),
         }
     });
@@ -512,7 +526,13 @@ pub fn backfill(state: &State, id: &JobId) -> Option<BackfillStatus> {
 }
 
 /// The schedules of a job.
-pub fn schedules(state: &State, now: Timestamp, id: &JobId, job: &Job) -> Vec<ScheduleRow> {
+pub fn schedules(
+    state: &State,
+    now: Timestamp,
+    id: &JobId,
+    job: &Job,
+    redactor: &ReportRedactor,
+) -> Vec<ScheduleRow> {
     if !job.active() {
         return Vec::new();
     }
@@ -532,7 +552,7 @@ pub fn schedules(state: &State, now: Timestamp, id: &JobId, job: &Job) -> Vec<Sc
                 || state.is_rehearsal()
                 || state.trigger_pause(id, trigger).is_some(),
             backfill: backfill(state, id),
-            last: last.map(|run| row(state, now, run)),
+            last: last.map(|run| row(state, now, run, redactor)),
         }
     };
     schedules.map(line).collect()

@@ -13,7 +13,8 @@ use crate::planner::progress::{progress, surplus_replicas};
 use crate::planner::scheduler::{NodeRefusal, explain_replica};
 use crate::query::allocation::newest;
 use crate::query::job::ReplicaCounts;
-use crate::query::{framework, incident, run, unplaced};
+use crate::query::passwords::ReportRedactor;
+use crate::query::{deployment, framework, incident, run, unplaced};
 use crate::state::projects::PlacementBlock;
 use crate::state::{Job, JobOutcome, State};
 use crate::view::backfill::BackfillState;
@@ -28,6 +29,7 @@ pub(crate) struct SummaryInput<'s> {
     pub counts: &'s ReplicaCounts,
     /// Unplaced replicas, by number.
     pub missing: &'s [u32],
+    pub redactor: &'s ReportRedactor,
 }
 
 /// Why a replica is not ready, by severity.
@@ -145,9 +147,18 @@ impl SummaryInput<'_> {
                 )
         };
         match job.ongoing_incident(self.now).filter(is_unexplained) {
-            Some(one) => format!("{id} {text}; {}", incident::summary(self.state, job, one)),
+            Some(one) => {
+                format!("{id} {text}; {}", incident::summary(self.state, job, one, self.redactor))
+            }
             None => format!("{id} {text}"),
         }
+    }
+
+    /// The clause of a problem, as the caller may see it.
+    fn clause(&self, problem: &ReplicaProblem) -> String {
+        let mut text = problem.clause().to_owned();
+        self.redactor.hide_of_job(self.state, self.id, [&mut text]);
+        text
     }
 
     fn ended(&self, outcome: JobOutcome) -> String {
@@ -158,7 +169,7 @@ impl SummaryInput<'_> {
             }
             .to_owned(),
             JobOutcome::Failed => match self.worst_problem() {
-                Some(trouble) => format!("has failed: {}", trouble.clause()),
+                Some(trouble) => format!("has failed: {}", self.clause(&trouble)),
                 None => "has failed".to_owned(),
             },
         }
@@ -179,7 +190,7 @@ impl SummaryInput<'_> {
         }
         if let Some(trouble) = trouble {
             let link = if completions > 1 { "; " } else { ": " };
-            text.push_str(&format!("{link}{}", trouble.clause()));
+            text.push_str(&format!("{link}{}", self.clause(&trouble)));
         }
         text
     }
@@ -196,14 +207,14 @@ impl SummaryInput<'_> {
         let now = match (active.len(), last) {
             (0, None) => "has not run yet".to_owned(),
             (0, Some(last)) => {
-                let why = match run::reason(self.state, last).as_str() {
+                let why = match run::reason(self.state, last, self.redactor).as_str() {
                     "" => String::new(),
                     reason => format!(" ({reason})"),
                 };
                 format!("is not running; {} {}{why}", last.id, last.status.as_str())
             }
             (1, Some(last)) => {
-                let row = run::row(self.state, self.now, last);
+                let row = run::row(self.state, self.now, last, self.redactor);
                 let what = match row.message.as_str() {
                     "" => String::new(),
                     message => format!(": {message}"),
@@ -228,7 +239,7 @@ impl SummaryInput<'_> {
             let id = self.id;
             return format!("{now}; {why}; a successful run resumes it: orch runs start {id}");
         }
-        let schedules = run::schedules(self.state, self.now, self.id, self.job);
+        let schedules = run::schedules(self.state, self.now, self.id, self.job, self.redactor);
         match schedules.iter().filter_map(|schedule| schedule.next).min() {
             _ if schedules.iter().any(|schedule| schedule.paused) => {
                 format!("{now}; its schedule is paused")
@@ -259,7 +270,7 @@ impl SummaryInput<'_> {
         match (latest.status, from) {
             // Without an earlier version, the state of the replicas is more informative.
             (DeploymentStatus::Failed, Some(_)) => {
-                let why = latest.reason.sentence();
+                let why = deployment::sentence(state, latest, &latest.reason, self.redactor);
                 Some(format!("failed to deploy version {version}: {why}; {}", self.format_ready()))
             }
             (DeploymentStatus::Running, Some(from)) => Some(self.in_progress(latest, from)),
@@ -270,7 +281,8 @@ impl SummaryInput<'_> {
     /// After an automatic revert to an earlier version.
     fn reverted(&self, latest: &Deployment, failed: &Deployment) -> Option<String> {
         let back = latest.from?;
-        let why = failed.reason.without_revert().sentence();
+        let reason = failed.reason.without_revert();
+        let why = deployment::sentence(self.state, failed, &reason, self.redactor);
         let end = format!("version {} failed: {why}", failed.version);
         match latest.status {
             DeploymentStatus::Running => {
@@ -278,7 +290,7 @@ impl SummaryInput<'_> {
             }
             DeploymentStatus::Successful => {
                 let now = match self.worst_problem() {
-                    Some(trouble) => trouble.clause().to_owned(),
+                    Some(trouble) => self.clause(&trouble),
                     None => self.format_ready(),
                 };
                 Some(format!("was reverted to version {back}: {now}; {end}"))
@@ -296,7 +308,7 @@ impl SummaryInput<'_> {
         let tried = strategy != UpdateStrategy::Rolling && latest.promoted_at.is_none();
         let version = latest.version;
         let trouble = match self.worst_problem() {
-            Some(trouble) => format!("; {}", trouble.clause()),
+            Some(trouble) => format!("; {}", self.clause(&trouble)),
             None => self.project_block().map(|why| format!("; {why}")).unwrap_or_default(),
         };
         if !tried {
@@ -370,7 +382,7 @@ impl SummaryInput<'_> {
             None => format!("is starting: {}", self.format_ready()),
             Some(trouble) => {
                 let head = trouble.job_state(healthy > 0);
-                format!("{head}: {}; {}", self.format_ready(), trouble.clause())
+                format!("{head}: {}; {}", self.format_ready(), self.clause(&trouble))
             }
         }
     }

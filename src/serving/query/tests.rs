@@ -14,6 +14,7 @@ use crate::model::node::{Node, NodeState};
 use crate::model::resources::ResourceRequest;
 use crate::model::time::{Millis, Timestamp};
 use crate::planner::{PlanInputs, PlanScope, plan};
+use crate::query::passwords::ReportRedactor;
 use crate::query::{allocation, event, job, node};
 use crate::state::{Command, Stamp, State};
 use crate::view::allocation::AllocationState;
@@ -93,7 +94,7 @@ impl Cluster {
                 kind: None,
             });
         }
-        let mut redactor = crate::server::ReportRedactor::default();
+        let redactor = ReportRedactor::default();
         for (node, mut reports) in reports {
             if hides {
                 reports.iter_mut().for_each(|report| redactor.redact(&self.state, report));
@@ -104,12 +105,15 @@ impl Cluster {
     }
 
     fn word(&self, id: &JobId) -> String {
-        job::row(&self.state, self.now, id, self.state.job(id).expect("a job")).state.to_string()
+        job::row(&self.state, self.now, id, self.state.job(id).expect("a job"), &Default::default())
+            .state
+            .to_string()
     }
 
     fn rows(&self, id: &JobId) -> Vec<crate::view::allocation::AllocationRow> {
         let known = self.state.job(id).expect("a job");
-        let mut rows = allocation::RowBuilder::new(&self.state);
+        let redactor = ReportRedactor::default();
+        let mut rows = allocation::RowBuilder::new(&self.state, &redactor);
         let entries = allocation::entries(&self.state, id, known, false);
         entries.iter().map(|entry| rows.row(entry).expect("a row")).collect()
     }
@@ -129,7 +133,7 @@ fn a_row_follows_a_ready_service_into_trouble() {
     let web = cluster.submit(WEB);
     let seen = |cluster: &Cluster| {
         let known = cluster.state.job(&web).unwrap();
-        let row = job::row(&cluster.state, cluster.now, &web, known);
+        let row = job::row(&cluster.state, cluster.now, &web, known, &Default::default());
         (job::missing(&cluster.state, &web, known), row.healthy, row.failing, row.message)
     };
     assert_eq!(seen(&cluster).0, [0, 1]);
@@ -153,7 +157,13 @@ fn a_service_goes_from_pending_to_running_to_stopped() {
     assert_eq!(cluster.word(&web), "starting");
     cluster.report(AllocStatus::Running, Health::Healthy, "");
     assert_eq!(cluster.word(&web), "running");
-    let row = job::row(&cluster.state, cluster.now, &web, cluster.state.job(&web).unwrap());
+    let row = job::row(
+        &cluster.state,
+        cluster.now,
+        &web,
+        cluster.state.job(&web).unwrap(),
+        &Default::default(),
+    );
     assert_eq!((row.desired, row.running, row.healthy, row.up_to_date), (2, 2, 2, 2));
     cluster.apply(Command::StopJob { job: web.clone(), purge: false });
     assert_eq!(cluster.word(&web), "stopping");
@@ -172,7 +182,7 @@ fn an_update_shows_until_every_replica_is_new() {
     cluster.submit(&WEB.replace("nginx:1", "nginx:2"));
     assert_eq!(cluster.word(&web), "updating");
     let known = cluster.state.job(&web).unwrap();
-    let versions = job::versions(&cluster.state, known, false);
+    let versions = job::versions(&cluster.state, known, false, &Default::default());
     assert_eq!(versions[0].version, 2);
     assert!(versions[0].current && !versions[1].current);
     assert_eq!(versions[0].changes.len(), 1);
@@ -187,7 +197,13 @@ fn a_service_that_fails_says_why_with_its_output() {
     cluster.plan();
     cluster.report(AllocStatus::Failed, Health::Unknown, "no such file");
     assert_eq!(cluster.word(&web), "failed");
-    let status = job::status(&cluster.state, cluster.now, &web, cluster.state.job(&web).unwrap());
+    let status = job::status(
+        &cluster.state,
+        cluster.now,
+        &web,
+        cluster.state.job(&web).unwrap(),
+        &Default::default(),
+    );
     assert_eq!(status.failures.len(), 2);
     assert_eq!(status.failures[0].error, "no such file");
     assert_eq!(status.failures[0].exit_code, Some(3));
@@ -203,7 +219,13 @@ fn a_service_that_fails_says_why_with_its_output() {
     // The next attempt has no error yet, so the last one is shown.
     cluster.now = cluster.now + Millis::from_secs(3600);
     cluster.plan();
-    let status = job::status(&cluster.state, cluster.now, &web, cluster.state.job(&web).unwrap());
+    let status = job::status(
+        &cluster.state,
+        cluster.now,
+        &web,
+        cluster.state.job(&web).unwrap(),
+        &Default::default(),
+    );
     assert_eq!(status.failures.len(), 2);
     assert_eq!(status.failures[0].error, "no such file");
 }
@@ -229,7 +251,13 @@ fn some_replicas_up_and_some_failing_is_degraded() {
     };
     cluster.apply(Command::ReportAllocs { node, agent_id, reports: vec![report] });
     assert_eq!(cluster.word(&web), "degraded");
-    let status = job::status(&cluster.state, cluster.now, &web, cluster.state.job(&web).unwrap());
+    let status = job::status(
+        &cluster.state,
+        cluster.now,
+        &web,
+        cluster.state.job(&web).unwrap(),
+        &Default::default(),
+    );
     assert_eq!(status.failures[0].error, "gone");
 }
 
@@ -239,16 +267,34 @@ fn what_does_not_pass_its_checks_or_restarts_says_why() {
     let web = cluster.submit(WEB);
     cluster.plan();
     cluster.report(AllocStatus::Starting, Health::Unknown, "pull access denied");
-    let status = job::status(&cluster.state, cluster.now, &web, cluster.state.job(&web).unwrap());
+    let status = job::status(
+        &cluster.state,
+        cluster.now,
+        &web,
+        cluster.state.job(&web).unwrap(),
+        &Default::default(),
+    );
     assert_eq!(status.row.state, JobState::Starting);
     assert!(status.row.message.contains("web.0: pull access denied"), "{}", status.row.message);
     assert_eq!(status.failures.len(), 2);
     cluster.report(AllocStatus::Running, Health::Unhealthy, "");
-    let status = job::status(&cluster.state, cluster.now, &web, cluster.state.job(&web).unwrap());
+    let status = job::status(
+        &cluster.state,
+        cluster.now,
+        &web,
+        cluster.state.job(&web).unwrap(),
+        &Default::default(),
+    );
     assert_eq!(status.row.state, JobState::Failed);
     assert_eq!((status.failures.len(), status.failures[0].task.as_str()), (2, ""));
     cluster.report(AllocStatus::Running, Health::Healthy, "");
-    let status = job::status(&cluster.state, cluster.now, &web, cluster.state.job(&web).unwrap());
+    let status = job::status(
+        &cluster.state,
+        cluster.now,
+        &web,
+        cluster.state.job(&web).unwrap(),
+        &Default::default(),
+    );
     assert_eq!((status.failures.len(), status.row.message.as_str()), (0, ""));
 }
 
@@ -282,7 +328,13 @@ fn what_fits_nowhere_has_rows_and_reasons() {
     assert_eq!(rows.len(), 2);
     assert!(rows.iter().all(|row| row.id.is_none() && row.node.is_none()));
     assert!(rows[0].message.contains("3 nodes: too small (memory)"), "{}", rows[0].message);
-    let status = job::status(&cluster.state, cluster.now, &big, cluster.state.job(&big).unwrap());
+    let status = job::status(
+        &cluster.state,
+        cluster.now,
+        &big,
+        cluster.state.job(&big).unwrap(),
+        &Default::default(),
+    );
     let unplaced = status.unplaced.expect("said why");
     assert!(unplaced.never_fits);
     assert_eq!((unplaced.replicas, unplaced.nodes), (2, 3));
@@ -299,7 +351,13 @@ fn a_system_job_wants_a_replica_on_every_fitting_node() {
     assert_eq!(missing[0].node.as_deref(), Some("n0"));
     cluster.plan();
     cluster.report(AllocStatus::Running, Health::Healthy, "");
-    let row = job::row(&cluster.state, cluster.now, &logs, cluster.state.job(&logs).unwrap());
+    let row = job::row(
+        &cluster.state,
+        cluster.now,
+        &logs,
+        cluster.state.job(&logs).unwrap(),
+        &Default::default(),
+    );
     assert_eq!((row.desired, row.healthy, row.state.as_str()), (2, 2, "running"));
 }
 
@@ -316,8 +374,13 @@ fn a_batch_job_shows_how_it_ended() {
         assert_eq!(cluster.word(&once), word);
         let rows = cluster.rows(&once);
         assert_eq!((rows.len(), rows[0].state.as_str()), (1, word));
-        let shown =
-            job::status(&cluster.state, cluster.now, &once, cluster.state.job(&once).unwrap());
+        let shown = job::status(
+            &cluster.state,
+            cluster.now,
+            &once,
+            cluster.state.job(&once).unwrap(),
+            &Default::default(),
+        );
         assert_eq!(shown.failures.len(), usize::from(word == "failed"));
     }
 }

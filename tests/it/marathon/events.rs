@@ -26,10 +26,10 @@ fn events_come_in_marathons_names_and_order() {
     let mut quiet = Stream::open(&marathon, "?event_type=pod_created_event");
     let sick = cluster.path().join("sick");
     let check = json!({
-        "protocol": "COMMAND", "command": { "value": format!("test ! -e {}", sick.display()) },
+        "protocol": "COMMAND", "command": { "value": format!("true hush-1; test ! -e {}", sick.display()) },
         "intervalSeconds": 1, "gracePeriodSeconds": 0, "maxConsecutiveFailures": 1, "delaySeconds": 0,
     });
-    let app = sleeper("/shop/web", json!({ "healthChecks": [check] }));
+    let app = sleeper("/shop/web", json!({ "healthChecks": [check], "env": { "PW": "hush-1" } }));
     let made = marathon.post("/v2/apps", &app).ok().value();
     let events = whole.through("deployment_success");
     has_in_order(
@@ -67,6 +67,8 @@ fn events_come_in_marathons_names_and_order() {
     let events = whole.through("unhealthy_instance_kill_event");
     has_in_order(&events, &["failed_health_check_event", "health_status_changed_event"]);
     assert_eq!(of_type(&events, "health_status_changed_event")[0]["alive"], false);
+    let reason = of_type(&events, "unhealthy_instance_kill_event")[0]["reason"].to_string();
+    assert!(reason.contains("true (hidden); test") && !reason.contains("hush"), "{reason}");
 
     marathon.delete("/v2/apps/shop/web").ok();
     let events = whole.through("deployment_success");

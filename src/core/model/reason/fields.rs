@@ -50,11 +50,11 @@ macro_rules! reasons {
                 }
             }
 
-            fn has_report_in_cause(&self) -> bool {
+            fn causes(&self) -> Vec<&Self> {
                 match self {
-                    Self::Text(_) => false,
+                    Self::Text(_) => Vec::new(),
                     $(Self::$name $({ $($field),* })? => {
-                        <[bool]>::contains(&[$($($field.has_report()),*)?], &true)
+                        fields::present(&[$($($field.as_cause()),*)?])
                     })*
                 }
             }
@@ -108,6 +108,10 @@ pub(super) fn read<'de, T: Deserialize<'de>, A: SeqAccess<'de>>(
     list.next_element()?.ok_or_else(|| de::Error::custom("a reason has too few fields"))
 }
 
+pub(super) fn present<'r>(causes: &[Option<&'r Reason>]) -> Vec<&'r Reason> {
+    causes.iter().flatten().copied().collect()
+}
+
 impl<'de> Deserialize<'de> for Reason {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_any(ReasonVisitor)
@@ -148,9 +152,8 @@ pub(super) trait Field {
         0
     }
 
-    /// Whether it is a cause that [quotes a report](Reason::quotes_report).
-    fn has_report(&self) -> bool {
-        false
+    fn as_cause(&self) -> Option<&Reason> {
+        None
     }
 
     /// Shortens the field to `bytes`, and subtracts what it keeps from `bytes`.
@@ -187,8 +190,8 @@ impl<T: Field + StaticDefault> Field for Sparse<T> {
         T::size(self)
     }
 
-    fn has_report(&self) -> bool {
-        T::has_report(self)
+    fn as_cause(&self) -> Option<&Reason> {
+        T::as_cause(self)
     }
 
     fn shorten(&mut self, bytes: &mut usize, depth: usize) {
@@ -199,8 +202,8 @@ impl<T: Field + StaticDefault> Field for Sparse<T> {
 }
 
 impl Field for Box<Reason> {
-    fn has_report(&self) -> bool {
-        self.quotes_report()
+    fn as_cause(&self) -> Option<&Reason> {
+        Some(&**self)
     }
 
     fn size(&self) -> usize {
@@ -214,8 +217,8 @@ impl Field for Box<Reason> {
 
 /// A reason as the cause of another.
 impl Field for Reason {
-    fn has_report(&self) -> bool {
-        self.quotes_report()
+    fn as_cause(&self) -> Option<&Reason> {
+        Some(self)
     }
 
     fn size(&self) -> usize {

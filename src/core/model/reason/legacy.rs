@@ -39,6 +39,27 @@ const IN_FLAGS: [(&str, &str, &str); 6] = [
     ("invalid", "name one with ?index=", "name one, for example JOB.0"),
 ];
 
+/// The clauses of agents' messages that quote nothing; `*` is any word.
+const OWN_CLAUSES: [&str; 17] = [
+    "* child processes were killed",
+    "a child process was killed",
+    "complete",
+    "could not be started",
+    "exit code *",
+    "exited with code 0",
+    "exited with code 0, but the job has to keep running",
+    "gave up after * * within *",
+    "health check failed",
+    "killed at its limit of *",
+    "killed by signal *",
+    "killed by signal * *",
+    "killed by the kernel",
+    "not ready",
+    "out of memory",
+    "pulling its image",
+    "stopped as requested",
+];
+
 /// The text that formats 1 and 2 store for a reason.
 pub fn text(reason: &Reason) -> String {
     text_with(reason, text)
@@ -414,6 +435,26 @@ pub fn report_kind(text: &str) -> Option<ReportKind> {
         _ if text.ends_with("pulling its image") => Some(ReportKind::Pulling),
         _ => None,
     }
+}
+
+/// The beginning of an agent's message that quotes no command and no output.
+pub fn own_clauses(message: &str) -> &str {
+    const ENDS: [char; 2] = [':', ';'];
+    let is_own = |clause: &&str| {
+        let words: Vec<&str> = clause.trim_end_matches(ENDS).split_whitespace().collect();
+        OWN_CLAUSES.iter().any(|own| {
+            own.split(' ').count() == words.len()
+                && own.split(' ').zip(&words).all(|(own, word)| own == "*" || own == *word)
+        })
+    };
+    let length: usize = message.split_inclusive(ENDS).take_while(is_own).map(str::len).sum();
+    &message[..length]
+}
+
+/// The agent's message in what a deployment waits for.
+pub fn awaited_report(what: &str) -> Option<&str> {
+    let (_, message) = what.split_once(" to become ready (")?;
+    Some(message.strip_suffix(')').unwrap_or(message))
 }
 
 /// Whether an agent's message mentions the restarts of a task.

@@ -226,7 +226,8 @@ impl<'t> MarathonTaskView<'t> {
     }
 
     /// Appends it as the JSON of a task. Written by hand: a list has tens of thousands, and a
-    /// derived serializer checks each character of each key. `cause` is that for the caller.
+    /// derived serializer checks each character of each key. `cause` is [`Self::cause`] as the
+    /// caller may see it.
     pub fn write(&self, out: &mut Vec<u8>, cause: Option<&str>) {
         let alloc = self.alloc;
         let instance = self.instance();

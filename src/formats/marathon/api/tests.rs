@@ -147,7 +147,7 @@ fn a_task_has_a_result_for_each_check_once_there_is_one() {
             now,
             restarts,
         }
-        .write(&mut out);
+        .write(&mut out, None);
         serde_json::from_slice::<Value>(&out).unwrap()["healthCheckResults"].take()
     };
     assert_eq!(results(Health::Unknown), Value::Null);

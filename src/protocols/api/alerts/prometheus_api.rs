@@ -1,5 +1,6 @@
 //! `/prometheus/api/v1/rules` and `/prometheus/api/v1/alerts`, as Grafana reads them.
 
+use axum::Extension;
 use axum::Json;
 use axum::extract::State;
 use axum::http::Uri;
@@ -7,13 +8,13 @@ use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
 
 use super::read::{RuleRows, visible};
-use crate::control::{Context, ProjectScope, blocking};
+use crate::control::{Caller, Context, ProjectScope, blocking};
 use crate::http::extract::{ListScope, pairs_of};
 use crate::http::reply::ProblemResponse;
 use crate::http::routes::{Route, route};
 use crate::model::alert::{Alert, Rule};
 use crate::model::time::Millis;
-use crate::server::ReportRedactor;
+use crate::query::passwords::{ReportRedactor, redactor_for};
 use crate::server::alerts::BUILTIN_INTERVAL;
 use crate::server::alerts::builtin::RULES;
 use crate::state::State as ClusterState;
@@ -30,8 +31,8 @@ fn seconds(time: Millis) -> f64 {
     time.as_duration().as_secs_f64()
 }
 
-fn alert(state: &ClusterState, alert: &Alert) -> Value {
-    let alert = ReportRedactor::default().shown_alert(state, alert);
+fn alert(state: &ClusterState, alert: &Alert, redactor: &ReportRedactor) -> Value {
+    let alert = redactor.shown_alert(state, alert);
     let value = if alert.value.is_empty() { "1" } else { alert.value.as_str() };
     json!({
         "labels": alert.labels, "annotations": alert.annotations, "state": alert.state(),
@@ -39,7 +40,12 @@ fn alert(state: &ClusterState, alert: &Alert) -> Value {
     })
 }
 
-fn groups(state: &ClusterState, scope: &ProjectScope, filters: &[(String, String)]) -> Vec<Value> {
+fn groups(
+    state: &ClusterState,
+    scope: &ProjectScope,
+    filters: &[(String, String)],
+    redactor: &ReportRedactor,
+) -> Vec<Value> {
     let wants = |name: &str, value: &str| {
         let mut given = filters.iter().filter(|one| one.0 == name && !one.1.is_empty()).peekable();
         given.peek().is_none() || given.any(|one| one.1 == value)
@@ -63,7 +69,7 @@ fn groups(state: &ClusterState, scope: &ProjectScope, filters: &[(String, String
             value["keepFiringFor"] = json!(seconds(rule.keep_firing_for));
             value["annotations"] = json!(rule.annotations);
             value["alerts"] = if wants("exclude_alerts", "false") {
-                alerts.into_iter().map(|one| alert(state, one)).collect()
+                alerts.into_iter().map(|one| alert(state, one, redactor)).collect()
             } else {
                 json!([])
             };
@@ -102,11 +108,13 @@ fn groups(state: &ClusterState, scope: &ProjectScope, filters: &[(String, String
 )]
 pub(super) async fn prometheus_alerts(
     State(context): State<Context>,
+    Extension(caller): Extension<Caller>,
     ListScope(scope): ListScope,
 ) -> Result<Response, ProblemResponse> {
+    let redactor = redactor_for(&caller);
     let state = context.newest().await?.state;
     Ok(blocking(&context, move || {
-        let alerts = visible(&state, &scope).into_values().map(|one| alert(&state, one));
+        let alerts = visible(&state, &scope).into_values().map(|one| alert(&state, one, &redactor));
         success("alerts", &alerts.collect::<Vec<_>>())
     })
     .await?)
@@ -120,10 +128,13 @@ pub(super) async fn prometheus_alerts(
 )]
 pub(super) async fn prometheus_rules(
     State(context): State<Context>,
+    Extension(caller): Extension<Caller>,
     ListScope(scope): ListScope,
     uri: Uri,
 ) -> Result<Response, ProblemResponse> {
+    let redactor = redactor_for(&caller);
     let filters = pairs_of(&uri)?;
     let state = context.newest().await?.state;
-    Ok(blocking(&context, move || success("groups", &groups(&state, &scope, &filters))).await?)
+    Ok(blocking(&context, move || success("groups", &groups(&state, &scope, &filters, &redactor)))
+        .await?)
 }

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use axum::Extension;
 use axum::extract::State;
 
 use crate::api::page;
-use crate::control::{Context, ProjectScope, blocking};
+use crate::control::{Caller, Context, ProjectScope, blocking};
 use crate::http::extract::{ListScope, Params};
 use crate::http::reply::{Indexed, ProblemResponse};
 use crate::http::routes::{Route, route};
@@ -13,7 +14,7 @@ use crate::model::alert::{Alert, Rule, RuleFile, RuleGroup, SEVERITY, builtin_id
 use crate::model::name::ProjectName;
 use crate::model::notification::Suppression;
 use crate::model::time::Timestamp;
-use crate::server::ReportRedactor;
+use crate::query::passwords::{ReportRedactor, redactor_for};
 use crate::server::alerts::builtin::{BuiltinRule, RULES};
 use crate::state::State as ClusterState;
 use crate::state::format;
@@ -27,7 +28,7 @@ pub(crate) const ROUTES: &[Route] =
 /// Firing alerts in the overview.
 const OVERVIEW_ROWS: usize = 50;
 
-fn row(state: &ClusterState, alert: &Alert, now: Timestamp) -> AlertRow {
+fn row(state: &ClusterState, alert: &Alert, now: Timestamp, redactor: &ReportRedactor) -> AlertRow {
     let (silence, suppressed) = match state.suppression(alert, now) {
         Some(Suppression::Silenced { id, until }) => {
             (Some(id), format!("silenced until {}", Time(until)))
@@ -38,7 +39,7 @@ fn row(state: &ClusterState, alert: &Alert, now: Timestamp) -> AlertRow {
         ),
         None => (None, String::new()),
     };
-    let shown = ReportRedactor::default().shown_alert(state, alert);
+    let shown = redactor.shown_alert(state, alert);
     AlertRow { silence, suppressed, ..AlertRow::from(&shown) }
 }
 
@@ -67,10 +68,11 @@ pub(crate) fn overview(
     state: &ClusterState,
     scope: &ProjectScope,
     now: Timestamp,
+    redactor: &ReportRedactor,
 ) -> BTreeMap<String, AlertRow> {
     let firing =
         visible(state, scope).into_iter().filter(|(_, alert)| alert.firing_since.is_some());
-    firing.take(OVERVIEW_ROWS).map(|(key, alert)| (key, row(state, alert, now))).collect()
+    firing.take(OVERVIEW_ROWS).map(|(key, alert)| (key, row(state, alert, now, redactor))).collect()
 }
 
 /// Makes the rows of rules, with the alerts that a caller sees.
@@ -170,9 +172,11 @@ fn is_named(query: &ListAlerts, rule: &str, file: &str) -> bool {
 )]
 pub(super) async fn list_alerts(
     State(context): State<Context>,
+    Extension(caller): Extension<Caller>,
     Params(query): Params<ListAlerts>,
     ListScope(scope): ListScope,
 ) -> Result<Indexed<Page<AlertRow>>, ProblemResponse> {
+    let redactor = redactor_for(&caller);
     let request = page::parse_request::<String>(query.limit, query.cursor.as_deref())?;
     let view = context.view(query.consistency).await?;
     let now = context.consensus.state_time();
@@ -182,7 +186,8 @@ pub(super) async fn list_alerts(
         all.retain(|key, alert| {
             Some(key) > request.after.as_ref() && is_named(&query, alert.name(), &alert.file)
         });
-        let rows = all.into_iter().map(|(key, alert)| (key, row(&view.state, alert, now)));
+        let rows =
+            all.into_iter().map(|(key, alert)| (key, row(&view.state, alert, now, &redactor)));
         Indexed(view.applied_index, page::page(request.limit, rows))
     })
     .await?)

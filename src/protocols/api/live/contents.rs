@@ -21,6 +21,7 @@ use crate::model::job::{JobKind, VolumeMount, VolumeSource};
 use crate::model::name::{AllocId, JobId, NodeName, ProjectName};
 use crate::model::run::{RunId, RunStatus};
 use crate::model::time::Timestamp;
+use crate::query::passwords::{ReportRedactor, may_see};
 use crate::query::{allocation, deployment, endpoint, job, node, project};
 use crate::server::{AgentUsage, ProxyReach, ProxyReports};
 use crate::state::State;
@@ -47,6 +48,9 @@ pub(super) struct ViewKey {
     pub(super) sees_znodes: bool,
     /// Whether the view is of a run, and has the passwords in its inputs.
     pub(super) sees_passwords: bool,
+    /// The projects, and further jobs, whose reported texts it shows as they are stored.
+    writable_projects: ProjectScope,
+    writable_jobs: BTreeSet<JobId>,
     /// The projects whose alerts it shows.
     pub(super) alert_scope: ProjectScope,
 }
@@ -71,6 +75,7 @@ impl ViewKey {
         caller: &Caller,
         query: &LiveQuery,
         projects: ProjectScope,
+        state: &State,
     ) -> Result<Self, Problem> {
         let read = |kind| Permission::new(Verb::Read, kind);
         let name = || {
@@ -110,15 +115,22 @@ impl ViewKey {
             _ => {}
         }
         let sees = |kind| caller.may(read(kind), None);
-        let alert_scope = if sees(Kind::Alert) {
-            projects.clone()
-        } else {
-            let mut own = caller.own_projects(read(Kind::Alert));
-            own.retain(|one| projects.includes(one) && caller.may(read(Kind::Alert), Some(one)));
+        let scope_of = |permission: Permission, within: &ProjectScope| {
+            if caller.may(permission, None) {
+                return within.clone();
+            }
+            let mut own = caller.own_projects(permission);
+            own.retain(|one| within.includes(one) && caller.may(permission, Some(one)));
             ProjectScope::Only(own.into_iter().collect())
         };
-        let sees_passwords =
-            matches!(&what, ViewKind::Run(id) if crate::query::passwords::may_see(caller, &id.job));
+        let alert_scope = scope_of(read(Kind::Alert), &projects);
+        let writable_projects =
+            scope_of(Permission::new(Verb::Write, Kind::Job), &ProjectScope::All);
+        // A role can be limited to names.
+        let others = state.jobs().filter(|(id, _)| !writable_projects.includes(&id.project));
+        let writable_jobs =
+            others.filter(|(id, _)| may_see(caller, id)).map(|(id, _)| id.clone()).collect();
+        let sees_passwords = matches!(&what, ViewKind::Run(id) if may_see(caller, &id.job));
         Ok(Self {
             kind: what,
             projects,
@@ -126,6 +138,8 @@ impl ViewKey {
             sees_servers: sees(Kind::Server),
             sees_znodes: sees(Kind::Znode),
             sees_passwords,
+            writable_projects,
+            writable_jobs,
             alert_scope,
         })
     }
@@ -137,6 +151,13 @@ impl ViewKey {
             ViewKind::Map => 15,
             _ => 5,
         })
+    }
+
+    /// Hides the passwords in reported texts, except those that the viewers may see.
+    pub(super) fn redactor(&self) -> ReportRedactor {
+        let projects = self.writable_projects.clone();
+        let jobs = self.writable_jobs.clone();
+        ReportRedactor::except(move |id| projects.includes(&id.project) || jobs.contains(id))
     }
 
     pub(super) fn shows(&self, id: &JobId) -> bool {
@@ -223,18 +244,18 @@ pub(super) fn contents(
     match &key.kind {
         ViewKind::Overview => json(overview(context, state, now, key, sources)),
         ViewKind::Jobs => json(jobs(state, now, key, sources)),
-        ViewKind::Job(id) => match one_job(view, now, id, sources) {
+        ViewKind::Job(id) => match one_job(view, now, id, sources, &key.redactor()) {
             Some(view) => json(view),
             None => missing(context, "job", id),
         },
         ViewKind::Nodes => json(nodes(state, now, sources)),
-        ViewKind::Node(name) => match one_node(state, now, name, sources) {
+        ViewKind::Node(name) => match one_node(state, now, name, sources, &key.redactor()) {
             Some(view) => json(view),
             None => missing(context, "node", name),
         },
         ViewKind::Map => json(map(state, now, key, sources, MAP_REPLICAS_MAX)),
         ViewKind::Projects => json(projects(state, key, sources)),
-        ViewKind::Project(name) => match project::status(state, now, name) {
+        ViewKind::Project(name) => match project::status(state, now, name, &key.redactor()) {
             Some(status) => {
                 let used = by_project(state, sources).remove(name.as_str()).unwrap_or_default();
                 json(ProjectView { status, used })
@@ -276,12 +297,13 @@ fn jobs(state: &State, now: Timestamp, key: &ViewKey, sources: &ViewInputs) -> J
             *sum = rounded(sum.cpu + one.cpu, sum.memory + one.memory);
         }
     }
+    let redactor = &key.redactor();
     let lines = state.jobs().filter(|(id, _)| key.shows(id)).map(|(id, known)| {
         let newest = state.deployments_of(known).next_back();
         let line = JobLine {
-            row: job::row(state, now, id, known),
+            row: job::row(state, now, id, known, redactor),
             used: used.get(id).copied().unwrap_or_default(),
-            deployment: newest.map(|newest| deployment::row(state, now, newest)),
+            deployment: newest.map(|newest| deployment::row(state, now, newest, redactor)),
         };
         (format!("{}/{}", id.project, id.name), line)
     });
@@ -310,9 +332,15 @@ fn projects(state: &State, key: &ViewKey, sources: &ViewInputs) -> ProjectsView 
     ProjectsView { projects, used, capacity: key.sees_nodes.then(|| capacity.into()) }
 }
 
-fn one_job(view: &View, now: Timestamp, id: &JobId, sources: &ViewInputs) -> Option<JobView> {
+fn one_job(
+    view: &View,
+    now: Timestamp,
+    id: &JobId,
+    sources: &ViewInputs,
+    redactor: &ReportRedactor,
+) -> Option<JobView> {
     let known = view.state.job(id)?;
-    let mut status = job::status(&view.state, now, id, known);
+    let mut status = job::status(&view.state, now, id, known, redactor);
     if !status.exposed.is_empty() {
         let reach = ProxyReach::new(&sources.proxies, &view.state, sources.cluster_time);
         add_port_problems(&mut status.exposed, known.spec(), &reach);
@@ -361,9 +389,10 @@ fn one_node(
     now: Timestamp,
     name: &NodeName,
     sources: &ViewInputs,
+    redactor: &ReportRedactor,
 ) -> Option<NodeView> {
     let known = state.node(name)?;
-    let mut status = node::status(state, known, &sources.usage, now);
+    let mut status = node::status(state, known, &sources.usage, now, redactor);
     let placed = std::mem::take(&mut status.placed).into_iter();
     let replicas = placed.filter_map(|row| Some((row.id.clone()?, row)));
     Some(NodeView {
@@ -468,6 +497,8 @@ mod tests {
             sees_servers: false,
             sees_znodes: false,
             sees_passwords: false,
+            writable_projects: ProjectScope::All,
+            writable_jobs: BTreeSet::new(),
             alert_scope: ProjectScope::All,
         };
         for (max, dots, truncated) in [(3, [2, 1], true), (4, [3, 1], false)] {

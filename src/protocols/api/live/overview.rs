@@ -38,6 +38,7 @@ pub(super) fn overview(
     key: &ViewKey,
     sources: &ViewInputs,
 ) -> Overview {
+    let redactor = &key.redactor();
     let mut attention = AttentionList::new();
     let jobs = jobs(state, now, key, &mut attention);
     runs(state, now, key, &mut attention);
@@ -74,7 +75,7 @@ pub(super) fn overview(
     let active =
         state.deployments().filter(|known| key.shows(&known.job) && is_active(known.status));
     let deployments = active.take(API_PAGE_ROWS_MAX).map(|known| {
-        let row = deployment::row(state, now, known);
+        let row = deployment::row(state, now, known, redactor);
         (row.id.clone(), row)
     });
     let imports = state.zk_imports().filter(|(_, import)| zk::imports::is_active(import)).count();
@@ -82,7 +83,7 @@ pub(super) fn overview(
         server: context.consensus.me().name.to_string(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         led: context.consensus.is_leader_reachable(),
-        alerts: crate::alerts::read::overview(state, &key.alert_scope, now),
+        alerts: crate::alerts::read::overview(state, &key.alert_scope, now, redactor),
         attention,
         incidents: incidents(state, now, key),
         jobs,
@@ -114,10 +115,11 @@ fn jobs(
     key: &ViewKey,
     attention: &mut AttentionList,
 ) -> BTreeMap<String, u32> {
+    let redactor = &key.redactor();
     let mut counts: BTreeMap<String, u32> = BTreeMap::new();
     let mut explained = 0;
     for (id, known) in state.jobs().filter(|(id, _)| key.shows(id)) {
-        let row = job::row(state, now, id, known);
+        let row = job::row(state, now, id, known, redactor);
         *counts.entry(row.state.to_string()).or_default() += 1;
         let newest = state.deployments_of(known).next_back();
         let is_recent = newest.is_some_and(|newest| {
@@ -131,7 +133,7 @@ fn jobs(
             continue;
         }
         explained += 1;
-        let status = job::status(state, now, id, known);
+        let status = job::status(state, now, id, known, redactor);
         // Failures of a version that was replaced since are only worth a notice.
         let is_current =
             known.ongoing_incident(now).map(|one| known.runs_current(one.last.version));
@@ -158,14 +160,17 @@ fn jobs(
 
 /// The newest incidents of all jobs.
 fn incidents(state: &State, now: Timestamp, key: &ViewKey) -> BTreeMap<String, IncidentRow> {
+    let redactor = &key.redactor();
     let jobs = state.jobs().filter(|(id, _)| key.shows(id));
     let all = jobs.flat_map(|(id, job)| job.incidents().map(move |one| (id, job, one)));
     let mut recent: Vec<_> =
         all.filter(|(.., one)| now.since(one.reported_at) < NOTICE_PERIOD).collect();
     recent.sort_by_key(|(.., one)| std::cmp::Reverse(one.reported_at));
     let rows = recent.into_iter().take(EXPLAINED_MAX).map(|(id, job, one)| {
-        let row =
-            IncidentRow { output_tail: String::new(), ..incident::row(state, now, id, job, one) };
+        let row = IncidentRow {
+            output_tail: String::new(),
+            ..incident::row(state, now, id, job, one, redactor)
+        };
         (format!("{id}.{}", one.first_at.0), row)
     });
     rows.collect()

@@ -43,7 +43,8 @@ pub(crate) async fn live(
     ListScope(listed): ListScope,
     upgrade: Upgrade,
 ) -> Result<Response, ProblemResponse> {
-    let key = ViewKey::new(&caller, &query, listed)?;
+    let state = context.consensus.views().borrow().state.clone();
+    let key = ViewKey::new(&caller, &query, listed, &state)?;
     let upgrade = require_upgrade(upgrade)?;
     let slot = context.stream_slot(&caller)?;
     let revisions = rest.live.subscribe(&context, key);

@@ -16,6 +16,7 @@ use crate::view::run::{StepKind, StepRow, StepRowState};
 
 /// Runs, gates and schedules.
 pub(super) fn runs(state: &State, now: Timestamp, key: &ViewKey) -> RunsView {
+    let redactor = &key.redactor();
     let mut all: Vec<&Run> =
         state.runs().all().map(|run| &**run).filter(|run| shows(key, run)).collect();
     let total = u32::try_from(all.len()).unwrap_or(u32::MAX);
@@ -25,11 +26,12 @@ pub(super) fn runs(state: &State, now: Timestamp, key: &ViewKey) -> RunsView {
     }
     all.sort_by(|one, other| order(other).cmp(&order(one)));
     all.truncate(API_PAGE_ROWS_MAX);
-    let rows = all.into_iter().map(|known| (name(&known.id), run::row(state, now, known)));
+    let rows =
+        all.into_iter().map(|known| (name(&known.id), run::row(state, now, known, redactor)));
     let gates = gates(state, now, key).take(API_PAGE_ROWS_MAX);
     let jobs = state.jobs().filter(|(id, _)| key.shows(id));
     let schedules = jobs.flat_map(|(id, job)| {
-        let rows = run::schedules(state, now, id, job).into_iter().enumerate();
+        let rows = run::schedules(state, now, id, job, redactor).into_iter().enumerate();
         rows.map(move |(index, row)| (format!("{}/{}.{index}", id.project, id.name), row))
     });
     RunsView {

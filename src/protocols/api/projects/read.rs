@@ -10,6 +10,7 @@ use crate::http::reply::{Indexed, ProblemResponse};
 use crate::http::routes::{Route, route};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::name::ProjectName;
+use crate::query::passwords::redactor_for;
 use crate::query::project;
 use crate::view::Page;
 use crate::view::project::{ProjectRow, ProjectStatus};
@@ -53,13 +54,14 @@ pub(crate) async fn list_projects(
 )]
 pub(crate) async fn read_project(
     State(context): State<Context>,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<ProjectName>,
     Params(query): Params<Read>,
 ) -> Result<Indexed<ProjectStatus>, ProblemResponse> {
     let view = context.view(query.consistency).await?;
     let now = context.consensus.state_time();
     blocking(&context, move || {
-        let status = project::status(&view.state, now, &name);
+        let status = project::status(&view.state, now, &name, &redactor_for(&caller));
         Ok(Indexed(view.applied_index, status.ok_or_else(|| Problem::not_found("project", name))?))
     })
     .await?

@@ -24,7 +24,7 @@ use crate::model::name::{JobId, JobName};
 use crate::model::run::RunId;
 use crate::model::schedule::RunTime;
 use crate::model::workflow::{GateCondition, StepAction, StepCache};
-use crate::query::passwords::may_see;
+use crate::query::passwords::{may_see, redactor_for};
 use crate::query::run;
 use crate::state::format::Rule;
 use crate::state::runs::{RunChange, RunSelection, RunVerb, add_time};
@@ -62,7 +62,7 @@ pub(super) async fn start(
     let view = context.newest().await?;
     let id = RunId { job, number };
     let known = view.state.runs().get(&id).ok_or_else(|| Problem::not_found("run", &id))?;
-    let row = run::row(&view.state, context.clock.now(), known);
+    let row = run::row(&view.state, context.clock.now(), known, &redactor_for(caller));
     Ok(Some(Indexed(view.applied_index, row)))
 }
 

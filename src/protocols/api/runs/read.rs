@@ -13,7 +13,7 @@ use crate::http::reply::{Indexed, ProblemResponse};
 use crate::http::routes::{Route, route};
 use crate::model::name::{JobId, JobName};
 use crate::model::run::RunId;
-use crate::query::passwords::may_see;
+use crate::query::passwords::{may_see, redactor_for};
 use crate::query::run;
 use crate::state::runs::Run;
 
@@ -49,9 +49,11 @@ impl RunFilter {
 )]
 pub(crate) async fn list_runs(
     State(context): State<Context>,
+    Extension(caller): Extension<Caller>,
     Params(query): Params<ListRuns>,
     ListScope(listed): ListScope,
 ) -> Result<Indexed<Page<RunRow>>, ProblemResponse> {
+    let redactor = redactor_for(&caller);
     // The time of the last one, and its ID.
     let ask: page::PageRequest<(u64, RunId)> =
         page::parse_request(query.limit, query.cursor.as_deref())?;
@@ -70,7 +72,8 @@ pub(crate) async fn list_runs(
         let mut found: Vec<_> =
             all.filter(|run| ask.after.as_ref().is_none_or(|after| key(run) < *after)).collect();
         found.sort_by_key(|run| std::cmp::Reverse(key(run)));
-        let rows = found.into_iter().map(|known| (key(known), run::row(state, now, known)));
+        let rows =
+            found.into_iter().map(|known| (key(known), run::row(state, now, known, &redactor)));
         Ok(Indexed(view.applied_index, page::page(ask.limit, rows)))
     })
     .await?
@@ -134,9 +137,11 @@ pub(crate) async fn read_ledger(
 )]
 pub(crate) async fn list_schedules(
     State(context): State<Context>,
+    Extension(caller): Extension<Caller>,
     Params(query): Params<ListRuns>,
     ListScope(listed): ListScope,
 ) -> Result<Indexed<Page<ScheduleRow>>, ProblemResponse> {
+    let redactor = redactor_for(&caller);
     let ask: page::PageRequest<(JobId, u16)> =
         page::parse_request(query.limit, query.cursor.as_deref())?;
     let filter = RunFilter::new(&query, listed)?;
@@ -145,7 +150,8 @@ pub(crate) async fn list_schedules(
     Ok(blocking(&context, move || {
         let jobs = view.state.jobs().filter(|(id, _)| filter.matches(id));
         let rows = jobs.flat_map(|(id, job)| {
-            let rows = run::schedules(&view.state, now, id, job).into_iter().zip(0_u16..);
+            let rows =
+                run::schedules(&view.state, now, id, job, &redactor).into_iter().zip(0_u16..);
             rows.map(|(row, index)| ((id.clone(), index), row)).collect::<Vec<_>>()
         });
         let rows = rows.filter(|(key, _)| ask.after.as_ref().is_none_or(|after| key > after));

@@ -2,26 +2,32 @@
 //!
 //! They are copied into events, incidents, deployments, runs and alerts, which need no `logs:job`.
 //! Hiding them first covers what is sent to the outside. Leaders up to release 0.4.0 stored them as
-//! they were, so every read hides them again, and withholds a text whose job's values are no longer
-//! known. Never changes the logs of a task.
+//! they were, so reads without `write:job` hide them again, and withhold what they quote if the job's
+//! values are no longer known. Never changes the logs of a task.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::sync::Arc;
 
 use orch_jobfile::passwords::{HIDDEN, Passwords};
+use parking_lot::Mutex;
 
 use crate::limits::JOB_VERSIONS_KEPT;
 use crate::model::alert::Alert;
 use crate::model::allocation::{AllocReport, Allocation};
 use crate::model::job::{JobKind, JobSpec};
-use crate::model::name::JobId;
-use crate::model::reason::Reason;
-use crate::model::run::RunId;
+use crate::model::name::{JobId, JobName};
+use crate::model::reason::{Reason, legacy};
+use crate::model::run::{RunId, RunStatus};
 use crate::model::time::Timestamp;
 use crate::model::workflow::StepAction;
 use crate::series::names::JOB;
 use crate::state::runs::Run;
 use crate::state::{Event, EventRecord, State};
+
+/// The built-in rules whose summaries can quote a report, after their first colon.
+const QUOTING_RULES: [&str; 3] = ["CrashLoop", "DeploymentStuck", "ScheduledRunFailed"];
 
 fn versions<'s>(state: &'s State, id: &JobId) -> Vec<&'s JobSpec> {
     state.job(id).into_iter().flat_map(|job| &job.versions).map(|known| &*known.spec).collect()
@@ -54,21 +60,58 @@ fn has_values_since(state: &State, id: &JobId, at: Timestamp) -> bool {
     })
 }
 
-/// Replaces a text, unless it only says how a task has ended.
+/// Replaces a reported text, except for the agent's own words at its beginning.
 fn withhold(text: &mut String) {
-    const OUT_OF_MEMORY: &str = "out of memory";
-    let is_code = text.strip_prefix("exit code ").is_some_and(|code| code.parse::<u8>().is_ok());
-    if text.starts_with(OUT_OF_MEMORY) {
-        text.truncate(OUT_OF_MEMORY.len());
-    } else if !is_code && !text.is_empty() {
-        HIDDEN.clone_into(text);
+    let own = legacy::own_clauses(text).len();
+    if own < text.len() {
+        text.truncate(own);
+        text.extend([if own == 0 { "" } else { " " }, HIDDEN]);
     }
 }
 
-/// Hides passwords in reported texts. It collects those of a job once, and only for a text that is
-/// not empty, so use one for all rows of a list.
+/// Applies `hide` to the [reports](Reason::reports) that a text quotes, and to nothing else of it.
+pub fn hide_reports(text: &mut String, mut reports: Vec<&str>, hide: impl Fn(&mut String)) {
+    // One can be a shortened copy of another.
+    reports.sort_unstable_by_key(|report| Reverse(report.len()));
+    for report in reports {
+        let mut shown = report.to_owned();
+        hide(&mut shown);
+        if shown != report {
+            *text = text.replace(report, &shown);
+        }
+    }
+}
+
+/// The job that a step has started, if the reason quotes it, and whether its values are still known.
+fn quoted_child<'r>(state: &State, reason: &'r Reason) -> Option<(&'r JobId, bool)> {
+    match reason {
+        Reason::ChildDeploymentFailed { job, version, .. } => {
+            Some((&**job, has_version(state, job, *version)))
+        }
+        Reason::ChildRunEnded { job, .. } | Reason::ChildRunAborted { job, .. } => {
+            Some((&**job, state.job(job).is_some()))
+        }
+        _ => None,
+    }
+}
+
+/// The reports in a run's reason that are about jobs whose values are no longer known.
+fn unknown_reports<'r>(state: &State, reason: &'r Reason) -> Vec<&'r str> {
+    let mut all = reason.with_causes();
+    all.retain(|one| matches!(quoted_child(state, one), Some((_, false))));
+    all.into_iter().flat_map(Reason::reports).collect()
+}
+
+type JobFilter = Box<dyn Fn(&JobId) -> bool + Send + Sync>;
+
+/// Hides passwords in reported texts; by default, those of every job. It collects those of a job
+/// once, and only for a text that is not empty, so use one for all rows of a response.
 #[derive(Default)]
-pub struct ReportRedactor(BTreeMap<(JobId, u64), Passwords>);
+pub struct ReportRedactor {
+    is_exempt: Option<JobFilter>,
+    /// By job and its current version.
+    known: Mutex<BTreeMap<(JobId, u64), Arc<Passwords>>>,
+}
 
 impl fmt::Debug for ReportRedactor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -77,117 +120,134 @@ impl fmt::Debug for ReportRedactor {
 }
 
 impl ReportRedactor {
+    /// One that leaves the texts of these jobs as they are stored.
+    pub fn except(is_exempt: impl Fn(&JobId) -> bool + Send + Sync + 'static) -> Self {
+        Self { is_exempt: Some(Box::new(is_exempt)), ..Self::default() }
+    }
+
     /// Hides the passwords of its job, and those in URLs, in the texts of a report.
-    pub fn redact(&mut self, state: &State, report: &mut AllocReport) {
+    pub fn redact(&self, state: &State, report: &mut AllocReport) {
         if let Some(alloc) = state.alloc(report.id) {
             self.hide_of_alloc(state, alloc, texts(report));
         }
     }
 
-    fn passwords(&mut self, state: &State, id: &JobId) -> Option<&Passwords> {
-        let job = state.job(id)?;
-        let key = (id.clone(), job.current().version);
-        Some(self.0.entry(key).or_insert_with(|| job_passwords(state, job.spec())))
+    fn passwords(&self, state: &State, id: &JobId) -> Arc<Passwords> {
+        let Some(job) = state.job(id) else { return Arc::default() };
+        let mut known = self.known.lock();
+        let entry = known.entry((id.clone(), job.current().version));
+        Arc::clone(entry.or_insert_with(|| Arc::new(job_passwords(state, job.spec()))))
     }
 
-    /// Hides the passwords of a job, and `more`.
-    fn hide<'t>(
-        &mut self,
-        state: &State,
+    /// Those of a run's job and inputs, and of the jobs that its steps start or `reasons` quote.
+    fn run_passwords(&self, state: &State, run: &Run, reasons: &[&Reason]) -> Passwords {
+        let inputs = run
+            .inputs
+            .iter()
+            .map(|(name, value)| (name.clone(), serde_json::to_value(value).unwrap_or_default()));
+        let mut all = Passwords::hide_inputs(&mut inputs.collect());
+        // A run outlives its version.
+        if state.job(&run.id.job).and_then(|job| job.version(run.version)).is_none() {
+            all.include(&Passwords::of(run.workflow.tasks().map(|spec| &**spec)));
+        }
+        let mut jobs = BTreeSet::from([run.id.job.clone()]);
+        for step in &run.workflow.steps {
+            if let StepAction::Job(child) = &step.action {
+                jobs.insert(child.id(&run.id.job));
+            }
+        }
+        for reason in reasons.iter().flat_map(|reason| reason.with_causes()) {
+            jobs.extend(quoted_child(state, reason).map(|(id, _)| id.clone()));
+        }
+        jobs.iter().for_each(|id| all.include(&self.passwords(state, id)));
+        all
+    }
+
+    /// Those of a job's texts in which passwords have to be hidden.
+    fn select<'t>(
+        &self,
         id: &JobId,
-        more: impl FnOnce() -> Passwords,
         texts: impl IntoIterator<Item = &'t mut String>,
-    ) {
-        let mut texts = texts.into_iter().filter(|text| !text.is_empty()).peekable();
-        if texts.peek().is_none() {
-            return;
+    ) -> Vec<&'t mut String> {
+        let mut texts: Vec<_> = texts.into_iter().filter(|text| !text.is_empty()).collect();
+        if !texts.is_empty() && self.is_exempt.as_ref().is_some_and(|is_exempt| is_exempt(id)) {
+            texts.clear();
         }
-        let Some(mut known) = self.passwords(state, id) else { return texts.for_each(withhold) };
-        let mut all = more();
-        if !all.is_empty() {
-            all.include(known);
-            known = &all;
-        }
-        texts.for_each(|text| known.hide_in_output(text));
+        texts
     }
 
     /// For texts about the versions of a job that are in use.
     pub fn hide_of_job<'t>(
-        &mut self,
+        &self,
         state: &State,
         id: &JobId,
         texts: impl IntoIterator<Item = &'t mut String>,
     ) {
-        self.hide(state, id, Passwords::default, texts);
+        for text in self.select(id, texts) {
+            self.passwords(state, id).hide_in_output(text);
+        }
     }
 
-    /// For texts about a version, which may be gone.
+    /// For reports about a version, which may be gone.
     pub fn hide_of_version<'t>(
-        &mut self,
+        &self,
         state: &State,
         id: &JobId,
         version: u64,
         texts: impl IntoIterator<Item = &'t mut String>,
     ) {
-        let mut texts = texts.into_iter().peekable();
-        if texts.peek().is_some() && has_version(state, id, version) {
-            self.hide_of_job(state, id, texts);
-        } else {
-            texts.for_each(withhold);
+        for text in self.select(id, texts) {
+            if has_version(state, id, version) {
+                self.passwords(state, id).hide_in_output(text);
+            } else {
+                withhold(text);
+            }
         }
     }
 
-    /// For the texts of an allocation. The task of a step has the values of its run's inputs.
+    /// For the reports of an allocation. The task of a step has the values of its run's inputs.
     pub fn hide_of_alloc<'t>(
-        &mut self,
+        &self,
         state: &State,
         alloc: &Allocation,
         texts: impl IntoIterator<Item = &'t mut String>,
     ) {
-        match alloc.own_spec.as_deref() {
-            Some(spec) => self.hide(state, &alloc.job, || Passwords::of([spec]), texts),
-            None => self.hide_of_version(state, &alloc.job, alloc.version, texts),
+        let Some(spec) = alloc.own_spec.as_deref() else {
+            return self.hide_of_version(state, &alloc.job, alloc.version, texts);
+        };
+        let texts = self.select(&alloc.job, texts);
+        if texts.is_empty() {
+            return;
         }
+        let mut all = Passwords::of([spec]);
+        all.include(&self.passwords(state, &alloc.job));
+        texts.into_iter().for_each(|text| all.hide_in_output(text));
     }
 
-    /// For the texts of a run, which keeps its version, and quotes the jobs that its steps start.
+    /// For the texts of a run. What they quote of `reasons` about a job that is gone is withheld.
     pub fn hide_of_run<'t>(
-        &mut self,
+        &self,
         state: &State,
         run: &Run,
+        reasons: &[&Reason],
         texts: impl IntoIterator<Item = &'t mut String>,
     ) {
-        let is_unknown = |reason: &Reason| match reason {
-            Reason::ChildDeploymentFailed { job, version, .. } => {
-                !has_version(state, job, *version)
-            }
-            Reason::ChildRunEnded { job, .. } => state.job(job).is_none(),
-            _ => false,
-        };
-        if run.steps.iter().any(|step| is_unknown(&step.reason) && step.reason.quotes_report()) {
-            return texts.into_iter().for_each(withhold);
+        let texts = self.select(&run.id.job, texts);
+        if texts.is_empty() {
+            return;
         }
-        let own = || {
-            let mut specs: Vec<&JobSpec> = Vec::new();
-            for step in &run.workflow.steps {
-                match &step.action {
-                    StepAction::Task(task) => specs.push(&task.spec),
-                    StepAction::Job(child) => specs.extend(versions(state, &child.id(&run.id.job))),
-                    StepAction::Gate(_) | StepAction::Publish(_) => {}
-                }
-            }
-            let inputs = run.inputs.iter().map(|(name, value)| {
-                (name.clone(), serde_json::to_value(value).unwrap_or_default())
-            });
-            let mut all = Passwords::hide_inputs(&mut inputs.collect());
-            all.include(&Passwords::of(specs));
-            all
-        };
-        self.hide(state, &run.id.job, own, texts);
+        let known = self.run_passwords(state, run, reasons);
+        let unknown: BTreeSet<&str> =
+            reasons.iter().flat_map(|reason| unknown_reports(state, reason)).collect();
+        for text in texts {
+            let quoted = unknown.iter().copied().filter(|report| text.contains(*report)).collect();
+            hide_reports(text, quoted, withhold);
+            known.hide_in_output(text);
+        }
     }
 
-    /// For the message of an event.
-    pub fn hide_of_event(&mut self, state: &State, record: &EventRecord, text: &mut String) {
+    /// For the message of an event, if the reader may not see the passwords in it.
+    pub fn hide_of_event(&self, state: &State, record: &EventRecord, text: &mut String) {
         let (job, message) = match &record.event {
             Event::AllocChanged { job, message, .. }
             | Event::DeploymentChanged { job, message, .. }
@@ -198,54 +258,71 @@ impl ReportRedactor {
             },
             _ => return,
         };
-        if !message.quotes_report() {
-            return;
-        }
         // A job that was purged and submitted again has other values under the same numbers.
         let is_same = |id: &&JobId| state.job(id).is_some_and(|job| job.created_at <= record.at);
-        let Some(id) = job.filter(is_same) else { return withhold(text) };
-        match &record.event {
-            Event::DeploymentChanged { version, .. } => {
-                return self.hide_of_version(state, id, *version, [text]);
-            }
-            Event::RunChanged { run, .. } if *run > 0 => {
-                return match state.runs().get(&RunId { job: id.clone(), number: *run }) {
-                    Some(run) => self.hide_of_run(state, run, [text]),
-                    None => withhold(text),
-                };
-            }
+        let Some(id) = job.filter(is_same) else {
+            return hide_reports(text, message.reports(), withhold);
+        };
+        if let Event::RunChanged { run, .. } = &record.event
+            && let Some(run) = state.runs().get(&RunId { job: id.clone(), number: *run })
+        {
+            return self.hide_of_run(state, run, &[message], [text]);
+        }
+        hide_reports(text, message.reports(), |report| {
+            self.hide_event_report(state, record, id, report);
+        });
+    }
+
+    fn hide_event_report(
+        &self,
+        state: &State,
+        record: &EventRecord,
+        id: &JobId,
+        report: &mut String,
+    ) {
+        let is_known = match &record.event {
+            Event::DeploymentChanged { version, .. } => has_version(state, id, *version),
+            // The values of a run, and of a step's or a framework's task, are gone with it.
+            Event::RunChanged { run: 1.., .. } => false,
             Event::AllocChanged { alloc, .. } => {
                 if let Some(alloc) = state.alloc(*alloc) {
-                    return self.hide_of_alloc(state, alloc, [text]);
+                    return self.hide_of_alloc(state, alloc, [report]);
                 }
-                // The values of a step's or a framework's task are gone with it.
                 let kind = state.job(id).map(|job| job.spec().kind);
-                if matches!(kind, Some(JobKind::Workflow | JobKind::Framework)) {
-                    return withhold(text);
-                }
+                !matches!(kind, Some(JobKind::Workflow | JobKind::Framework))
+                    && has_values_since(state, id, record.at)
             }
-            _ => {}
-        }
-        if has_values_since(state, id, record.at) {
-            self.hide_of_job(state, id, [text]);
+            _ => has_values_since(state, id, record.at),
+        };
+        if is_known {
+            self.hide_of_job(state, id, [report]);
         } else {
-            withhold(text);
+            withhold(report);
         }
     }
 
-    /// An alert for every reader. The summary of a built-in one about a job can quote a report.
-    pub fn shown_alert(&mut self, state: &State, alert: &Alert) -> Alert {
+    /// An alert as it is shown. The state keeps its summary from the time when it began to fire.
+    pub fn shown_alert(&self, state: &State, alert: &Alert) -> Alert {
         let mut shown = alert.clone();
-        let job = alert.id.project.clone().zip(alert.label(JOB).parse().ok());
-        if alert.file.is_empty()
-            && let Some((project, name)) = job
-            && let Some(summary) = shown.annotations.get_mut("summary")
-        {
-            let id = JobId { project, name };
-            if has_values_since(state, &id, alert.active_since) {
-                self.hide_of_job(state, &id, [summary]);
-            } else if let Some(end) = [": ", " ("].iter().filter_map(|at| summary.find(*at)).min() {
-                summary.truncate(end);
+        if !alert.file.is_empty() || !QUOTING_RULES.contains(&alert.name()) {
+            return shown;
+        }
+        let job = alert.id.project.clone().zip(alert.label(JOB).parse::<JobName>().ok());
+        let Some(id) = job.map(|(project, name)| JobId { project, name }) else { return shown };
+        for summary in self.select(&id, shown.annotations.get_mut("summary")) {
+            let failed: Vec<_> =
+                state.runs().of(&id).filter(|run| run.status == RunStatus::Failed).collect();
+            let reasons: Vec<&Reason> = failed.iter().map(|run| &run.reason).collect();
+            let is_known = has_values_since(state, &id, alert.active_since)
+                && reasons.iter().all(|reason| unknown_reports(state, reason).is_empty());
+            if !is_known && let Some(colon) = summary.find(": ") {
+                let mut quoted = summary.split_off(colon + ": ".len());
+                withhold(&mut quoted);
+                summary.push_str(&quoted);
+            } else if let Some(run) = failed.last() {
+                self.run_passwords(state, run, &reasons).hide_in_output(summary);
+            } else {
+                self.passwords(state, &id).hide_in_output(summary);
             }
         }
         shown

@@ -38,7 +38,7 @@ pub(super) async fn run(consensus: &Consensus, queue: &mut mpsc::Receiver<NodeRe
         let mut replies = Vec::new();
         let mut nodes = BTreeSet::new();
         let mut count = 0;
-        let mut redactor = ReportRedactor::default();
+        let redactor = ReportRedactor::default();
         while let Some(one) = next.take().or_else(|| queue.try_recv().ok()) {
             let is_full = count > 0 && count + one.reports.len() > REPORTS_PER_PROPOSAL_MAX;
             // A node's second stream has to see the effect of its first.

@@ -71,7 +71,13 @@ fn a_plain_drain_warns_before_it_begins() {
 fn the_status_has_the_warning_of_an_agent_that_made_a_volume_again() {
     let (mut cluster, id) = running("legacy_environment: compose");
     cluster.report(AllocStatus::Running, Health::Healthy, "its volume was deleted");
-    let status = job::status(&cluster.state, cluster.now, &id, cluster.state.job(&id).unwrap());
+    let status = job::status(
+        &cluster.state,
+        cluster.now,
+        &id,
+        cluster.state.job(&id).unwrap(),
+        &Default::default(),
+    );
     let expected = "db.0: its volume was deleted".to_owned();
     assert!(status.start_warnings.contains(&expected) && status.warnings.contains(&expected));
 }

@@ -38,7 +38,7 @@ fn a_replica_that_has_exited_is_neither_running_nor_healthy_nor_an_endpoint() {
     ] {
         exit(&mut cluster, index);
         let known = cluster.state.job(&web).unwrap();
-        let status = job::status(&cluster.state, cluster.now, &web, known);
+        let status = job::status(&cluster.state, cluster.now, &web, known, &Default::default());
         let row = &status.row;
         let left = 1 - index;
         assert_eq!((&row.state, row.running, row.healthy), (&state, left, left));

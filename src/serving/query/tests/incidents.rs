@@ -55,7 +55,7 @@ impl Cluster {
     }
 
     fn status_of(&self, id: &JobId) -> JobStatus {
-        job::status(&self.state, self.now, id, self.state.job(id).unwrap())
+        job::status(&self.state, self.now, id, self.state.job(id).unwrap(), &Default::default())
     }
 
     fn failures_with(&self, words: &str) -> Vec<EventRow> {

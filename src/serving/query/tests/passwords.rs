@@ -10,11 +10,17 @@ use crate::limits::JOB_VERSIONS_KEPT;
 use crate::model::allocation::{AllocReport, AllocStatus, CheckResult, Health, TaskState};
 use crate::model::incident::{ExitLog, ExitRecord};
 use crate::model::job::JobSpec;
-use crate::query::passwords::{PlanPasswords, file_for, hidden_labels, keep_stored};
+use crate::model::reason::Reason;
+use crate::model::run::RunStatus;
+use crate::model::time::Millis;
+use crate::query::passwords::{
+    PlanPasswords, file_for, hidden_labels, keep_stored, may_see_event, redactor_for,
+};
 use crate::query::{allocation, deployment, diff, event, job, run};
 use crate::server::ReportRedactor;
-use crate::state::Command;
-use crate::state::runs::RunChange;
+use crate::state::runs::{Run, RunChange};
+use crate::state::{Command, EventRecord};
+use crate::view::reason::Render;
 
 fn file(password: &str, argument: &str) -> String {
     let file = json!({
@@ -41,16 +47,18 @@ fn history_names_a_changed_password_and_shows_it_on_request() {
     let client = cluster.submit("job: client\nimage: db:1\ncommand: [hush-1]\ndepends_on: [db]\n");
     let state = &cluster.state;
     let known = state.job(&id).unwrap();
-    let history = |show| json!(job::versions(state, known, show)[0].changes).to_string();
+    let history =
+        |show| json!(job::versions(state, known, show, &Default::default())[0].changes).to_string();
     assert!(history(false).contains("environment.PW") && !history(false).contains("hush"));
     assert!(history(true).contains("hush-1") && history(true).contains("hush-2"));
     for id in [&id, &client] {
         let known = state.job(id).unwrap();
-        let status = json!(job::status(state, cluster.now, id, known)).to_string();
+        let status =
+            json!(job::status(state, cluster.now, id, known, &Default::default())).to_string();
         assert!(!status.contains("hush"), "{status}");
         let shown = |caller: &Caller| file_for(caller, state, known.spec()).to_string();
         assert!(!shown(&reader()).contains("hush"));
-        assert!(shown(&Caller::internal(None, Vec::new())).contains("hush"));
+        assert!(shown(&writer()).contains("hush"));
     }
 }
 
@@ -97,24 +105,42 @@ fn a_reader_can_not_guess_the_password_of_an_older_version() {
     assert_eq!(plan(before.clone()).0, None);
 }
 
-/// All that a reader gets about the job `db`.
-fn shown_to_reader(cluster: &Cluster) -> String {
+fn writer() -> Caller {
+    Caller::internal(None, Vec::new())
+}
+
+/// All that a caller gets about the job `db`, except for its file.
+fn shown_to(caller: &Caller, cluster: &Cluster) -> String {
     let state = &cluster.state;
     let id = spec("any", "run").id();
     let known = state.job(&id).unwrap();
-    let filter = event::EventFilter::default();
-    let mut redactor = ReportRedactor::default();
-    let records = state.kept_events_after(0);
-    let events: Vec<_> = records
-        .iter()
-        .filter_map(|one| filter.select(one, |text| redactor.hide_of_event(state, one, text)))
-        .collect();
-    let allocs: Vec<_> = state.allocs().map(|alloc| allocation::status(state, alloc)).collect();
+    let redactor = &redactor_for(caller);
+    let select = |record: &EventRecord| {
+        event::EventFilter::default().select(record, |text| {
+            if !may_see_event(caller, &record.event) {
+                redactor.hide_of_event(state, record, text);
+            }
+        })
+    };
+    let events: Vec<_> = state.kept_events_after(0).iter().filter_map(|one| select(one)).collect();
+    let allocs: Vec<_> =
+        state.allocs().map(|alloc| allocation::status(state, alloc, redactor)).collect();
     let deployments = state.deployments_of(known);
     let deployments: Vec<_> =
-        deployments.map(|one| deployment::status(state, cluster.now, one)).collect();
-    let status = job::status(state, cluster.now, &id, known);
-    json!([status, job::versions(state, known, false), allocs, deployments, events]).to_string()
+        deployments.map(|one| deployment::status(state, cluster.now, one, redactor)).collect();
+    let status = job::status(state, cluster.now, &id, known, redactor);
+    let versions = job::versions(state, known, false, redactor);
+    json!([status, versions, allocs, deployments, events]).to_string()
+}
+
+/// Why a deployment of `db` has failed.
+fn failed_check() -> Reason {
+    Reason::ReplicaFailed {
+        job: Box::new(spec("any", "run").id()),
+        index: 0,
+        node: "n0".parse().unwrap(),
+        cause: Box::new("health check failed: tried hush-1".into()),
+    }
 }
 
 #[test]
@@ -124,15 +150,78 @@ fn what_an_older_leader_has_stored_is_hidden_where_it_is_read() {
     cluster.plan();
     for status in [AllocStatus::Running, AllocStatus::Failed] {
         cluster.report_to(false, status, Health::Unhealthy, "tried hush-1");
-        let shown = shown_to_reader(&cluster);
+        let shown = shown_to(&reader(), &cluster);
         assert!(shown.contains("tried (hidden)") && !shown.contains("hush"), "{shown}");
     }
-    // Without the version, nothing tells what is a password.
+}
+
+#[test]
+fn without_its_version_only_readers_lose_a_text_and_only_what_it_quotes() {
+    let mut cluster = Cluster::new(1);
+    cluster.apply(Command::RaiseFormat { format: 3 });
+    let id = cluster.submit(&file("hush-1", "run"));
+    cluster.plan();
+    let printed = "health check failed: tried hush-1";
+    cluster.report_to(false, AllocStatus::Failed, Health::Unhealthy, printed);
+    let first = cluster.state.clone();
     for number in 0..JOB_VERSIONS_KEPT {
         cluster.submit(&file("other", &format!("run-{number}")));
     }
-    let shown = shown_to_reader(&cluster);
+    let state = &cluster.state;
+    assert!(state.job(&id).unwrap().version(1).is_none());
+    let shown = shown_to(&reader(), &cluster);
     assert!(!shown.contains("tried") && !shown.contains("hush"), "{shown}");
+    for kept in ["last: health check failed: (hidden)", "failed: health check", "placed on n0"] {
+        assert!(shown.contains(kept), "{kept}: {shown}");
+    }
+    let shown = shown_to(&writer(), &cluster);
+    assert!(shown.contains(&format!("last: {printed}")), "{shown}");
+    assert!(!shown.contains("failed: (hidden)") && !shown.contains(r#""output_tail":"(hidden)""#));
+
+    let known = first.deployments().next().unwrap();
+    let sentence = |caller: Caller, reason: &Reason| {
+        deployment::sentence(state, known, reason, &redactor_for(&caller))
+    };
+    let reverting = Reason::Reverting { to: 7, cause: Box::new(failed_check()) };
+    assert_eq!(sentence(writer(), &reverting), reverting.sentence());
+    assert_eq!(
+        sentence(reader(), &reverting),
+        "db.0 on n0: health check failed: (hidden); going back to version 7"
+    );
+    let waiting =
+        |what: &str| Reason::NoProgress { deadline: Millis::from_secs(60), awaited: what.into() };
+    let unready = sentence(reader(), &waiting("db.0 to become ready (not ready: tried hush-1)"));
+    assert!(unready.ends_with("db.0 to become ready (not ready: (hidden))"), "{unready}");
+    for harmless in [
+        waiting("the next replica to be placed"),
+        "gave up after 3 restarts within 5m: killed by signal 9 (SIGKILL)".into(),
+        "out of memory: killed at its limit of 64Mi".into(),
+    ] {
+        assert_eq!(sentence(reader(), &harmless), harmless.sentence());
+    }
+}
+
+#[test]
+fn only_readers_lose_what_a_run_quotes_of_a_job_that_is_gone() {
+    let mut cluster = Cluster::new(0);
+    let job = cluster.submit("job: a\nsteps: { a: { command: ls } }");
+    let (inputs, trigger, by) = Default::default();
+    cluster.apply(Command::ChangeRuns(Box::new(RunChange::Start { job, inputs, trigger, by })));
+    let mut failed = Run::clone(cluster.state.runs().all().next().unwrap());
+    failed.status = RunStatus::Failed;
+    failed.reason = Reason::ChildDeploymentFailed {
+        job: Box::new(spec("any", "run").id()),
+        version: 1,
+        cause: Box::new(failed_check()),
+    };
+    let message = |cluster: &Cluster, caller: Caller| {
+        run::row(&cluster.state, cluster.now, &failed, &redactor_for(&caller)).message
+    };
+    let whole = failed.reason.sentence();
+    assert_eq!(message(&cluster, writer()), whole);
+    assert_eq!(message(&cluster, reader()), whole.replace("tried hush-1", "(hidden)"));
+    cluster.submit(&file("hush-1", "run"));
+    assert_eq!(message(&cluster, reader()), whole.replace("hush-1", "(hidden)"));
 }
 
 #[test]
@@ -182,7 +271,8 @@ fn status_and_events_hide_the_passwords_in_what_a_task_has_printed() {
     let printed = "tried hush-1, [hushed] and db://u:hush-3@db";
     cluster.report(AllocStatus::Running, Health::Unhealthy, printed);
     let state = &cluster.state;
-    let status = json!(job::status(state, cluster.now, &id, state.job(&id).unwrap()));
+    let status =
+        json!(job::status(state, cluster.now, &id, state.job(&id).unwrap(), &Default::default()));
     let events: Vec<_> = state.kept_events_after(0).iter().map(|one| event::row(one)).collect();
     for shown in [status.to_string(), json!(events).to_string()] {
         assert!(shown.contains("tried (hidden), [(hidden)] and db://u:(hidden)@db"), "{shown}");

@@ -154,7 +154,7 @@ impl Cluster {
 
     fn status_warnings(&self) -> String {
         let known = self.state.job(&db()).unwrap();
-        job::status(&self.state, self.now, &db(), known).warnings.join("\n")
+        job::status(&self.state, self.now, &db(), known, &Default::default()).warnings.join("\n")
     }
 
     fn has_dropped(&self) -> bool {
@@ -570,7 +570,7 @@ fn a_recovery_is_not_advised_while_it_runs() {
     cluster.apply(Command::RemoveNode { node: lost.node.clone() });
     let advice = |cluster: &Cluster| {
         let known = cluster.state.job(&db()).unwrap();
-        let status = job::status(&cluster.state, cluster.now, &db(), known);
+        let status = job::status(&cluster.state, cluster.now, &db(), known, &Default::default());
         format!("{:?} {:?}", next_steps(&status, "db"), status.warnings)
     };
     assert!(advice(&cluster).contains("orch volume recover"));

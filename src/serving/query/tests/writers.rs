@@ -68,7 +68,7 @@ fn a_warning_says_whether_writers_share_a_copy_or_wait() {
     };
     let of_status = |cluster: &Cluster| {
         let known = cluster.state.job(&id).unwrap();
-        job::status(&cluster.state, cluster.now, &id, known).warnings.concat()
+        job::status(&cluster.state, cluster.now, &id, known, &Default::default()).warnings.concat()
     };
     assert!(of_status(&cluster).contains("with start-first, two allocations"));
     assert!(planned(&cluster, "").contains("db writes to volume data too, and both run at once"));

@@ -336,7 +336,7 @@ pub(super) fn failed_runs(input: &RuleInput) -> Vec<Condition> {
         let is_paused = input.state.first_trigger_pause(id).is_some();
         (last.status == RunStatus::Failed && !is_paused).then(|| {
             let mut why = last.reason.sentence();
-            crate::ReportRedactor::default().hide_of_run(&input.state, last, [&mut why]);
+            crate::ReportRedactor::default().hide_of_run(&input.state, last, &[], [&mut why]);
             Condition::of_job(id).describe(
                 &format!("scheduled run {} has failed: {why}", last.id),
                 "Fix the cause, then retry the run or start a new one",

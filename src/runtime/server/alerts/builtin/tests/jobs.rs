@@ -1,6 +1,9 @@
 //! The rules on jobs.
 
 use super::*;
+use crate::ReportRedactor;
+use crate::limits::JOB_VERSIONS_KEPT;
+use crate::model::alert::Alert;
 use crate::model::allocation::AllocStatus::{Complete, Failed, Running, Starting};
 use crate::model::anomaly::Anomaly;
 use crate::model::reason::Reason;
@@ -47,6 +50,40 @@ fn a_crash_loop_is_one_alert_across_restarts_and_reschedules() {
     s.run();
     s.wait(300);
     s.all_quiet();
+}
+
+#[test]
+fn the_summary_of_a_crash_loop_has_no_password() {
+    let mut s = service(&["n1"], "replicas: 1\nenvironment: { PW: hush-1 }");
+    let reason = "health check failed: tried hush-1".to_owned();
+    let exit = ExitRecord { at: s.now, failed: true, reason };
+    for _ in 0..3 {
+        let alloc = s.live().remove(0);
+        s.report(&alloc, Starting, |task| {
+            task.restarts += 1;
+            task.exits.get_or_insert_default().record(exit.clone(), false);
+        });
+    }
+    let Condition { project, labels, annotations } = s.fires("CrashLoop");
+    let hidden = annotations["summary"].clone();
+    assert!(hidden.ends_with("loop: health check failed: tried (hidden)"), "{hidden}");
+
+    // As a leader of release 0.4.0 has stored it.
+    let stored = hidden.replace("(hidden)", "hush-1");
+    let mut alert = Alert { labels, annotations, active_since: s.now, ..Alert::default() };
+    alert.id.project = project;
+    alert.labels.insert("alertname".to_owned(), "CrashLoop".to_owned());
+    alert.annotations.insert("summary".to_owned(), stored.clone());
+    let shown = |state: &State, is_writer: bool| {
+        let shown = ReportRedactor::except(move |_| is_writer).shown_alert(state, &alert);
+        shown.annotations["summary"].clone()
+    };
+    assert_eq!(shown(&s.state, false), hidden);
+    for number in 0..JOB_VERSIONS_KEPT {
+        s.submit(&format!("next{number}"), "replicas: 1");
+    }
+    assert_eq!(shown(&s.state, false), hidden.replace("tried ", ""));
+    assert_eq!(shown(&s.state, true), stored);
 }
 
 #[test]
