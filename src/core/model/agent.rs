@@ -45,6 +45,8 @@ pub struct Config {
     pub reserved: Resources,
     /// The Docker engine's socket [default: the usual one].
     pub docker_socket: Option<String>,
+    /// No volume of the engine has a separate disk, so tasks start although its mounts can't be read.
+    pub no_volume_disks: bool,
     /// The file with registry credentials; none are used if absent.
     pub docker_config: Option<PathBuf>,
     /// A directory in memory for the secrets of tasks [default: `/run`, or else `/dev/shm`].
@@ -106,6 +108,7 @@ impl Config {
             resources: ResourceOverrides::default(),
             reserved: Resources::default(),
             docker_socket: None,
+            no_volume_disks: false,
             docker_config: None,
             secrets_dir: None,
             program: None,

@@ -16,7 +16,7 @@ use super::event::Event;
 use super::runtime::Runtime;
 use super::session_permit::ContainerPermit;
 use super::sessions::{AgentSession, SessionFailure, detached, disconnected};
-use super::volume_check::{DirectoryRecords, ProbeMoment, probe_volume};
+use super::volume_check::{DirectoryRecords, probe_volume};
 use super::volume_handovers::HandoverStore;
 use crate::archive::volume;
 use crate::limits::{VOLUME_RESTORE_FREE_BYTES, VOLUME_STALL_MS};
@@ -29,16 +29,12 @@ use crate::rpc::v1::{EngineVolumes, Opened, SessionFrame, VolumeAction, VolumeRe
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Probes a volume of the engine in the background.
-fn spawn_probe(
-    access: &VolumeAccess,
-    name: String,
-    moment: ProbeMoment,
-) -> tokio::task::JoinHandle<()> {
+fn spawn_probe(access: &VolumeAccess, name: String) -> tokio::task::JoinHandle<()> {
     let runtime = access.runtimes.get("docker").cloned();
     let owner = access.owner.clone();
     tokio::spawn(async move {
         if let Some(runtime) = runtime
-            && let Err(error) = probe_volume(&*runtime, &owner, &name, moment).await
+            && let Err(error) = probe_volume(&*runtime, &owner, &name, None).await
         {
             tracing::warn!(volume = name, %error, "can't check the contents of a volume");
         }
@@ -182,7 +178,7 @@ impl AgentSession {
         }
         // A save must not take an emptied volume for the data.
         if !request.process && !request.name.is_empty() {
-            let probe = spawn_probe(&access, request.name.clone(), ProbeMoment::BeforeUse);
+            let probe = spawn_probe(&access, request.name.clone());
             let _ = tokio::time::timeout(PROBE_TIMEOUT, probe).await;
         }
         let mut volumes = Vec::new();
@@ -203,14 +199,12 @@ impl AgentSession {
             }
             // The next listing shows whether its disk has returned.
             if request.name.is_empty() && !volume.process && !volume.emptied_from.is_empty() {
-                spawn_probe(&access, volume.name.clone(), ProbeMoment::BeforeUse);
+                spawn_probe(&access, volume.name.clone());
             }
             // A volume without an identity was not scanned.
             if !volume.identity.is_empty() {
                 let id = VolumeId { name: volume.name.clone(), is_process: volume.process };
-                if records.set_in_use(&id, volume.mounted).await {
-                    spawn_probe(&access, volume.name.clone(), ProbeMoment::InUse);
-                }
+                records.set_in_use(&id, volume.mounted).await;
             }
         }
         let handovers = HandoverStore::new(&access.data_dir, self.offload);

@@ -81,17 +81,24 @@ impl TaskStart {
             () = self.cancel.cancelled() => return Err(RuntimeError::Cancelled),
         };
         // A pull, and the waits above, can take minutes since the first check.
-        volume_check::check(&*self.runtime, &self.order).await?;
+        volume_check::check(&*self.runtime, &self.order, reuse).await?;
+        let spec = &self.order.spec;
+        let named =
+            Vec::from_iter(spec.volumes.iter().filter_map(|mount| spec.volume_of(mount, None)));
+        // A listing could otherwise take the task's new mount for a disk that has returned.
+        for volume in named.iter().filter(|volume| volume.is_process) {
+            self.directories.accept_task_mounts(volume).await;
+        }
         let mut started = self.runtime.start(&self.order, reuse).await;
-        let task = &self.order.spec;
-        let program = task.entrypoint.iter().flatten().chain(&task.command).next();
+        let program = spec.entrypoint.iter().flatten().chain(&spec.command).next();
         if let (Err(RuntimeError::Failed(why)), Some(program)) = (&mut started, program) {
             *why = without_arguments(why, program);
         }
         drop(permit);
-        if started.is_ok() {
+        if let Ok(handle) = &started {
             let unchecked =
-                volume_check::record_start(&*self.runtime, &self.order, &self.directories).await;
+                volume_check::record_start(&*self.runtime, &self.order, handle, &self.directories)
+                    .await;
             let warnings =
                 self.runtime.take_start_warning(&self.order).into_iter().chain(unchecked);
             let text = Vec::from_iter(warnings).join("; ");
@@ -99,11 +106,8 @@ impl TaskStart {
                 let warning = converge::Event::Warning { key: self.order.key.clone(), text };
                 let _ = self.events.send(Event::Reconcile(warning)).await;
             }
-            let spec = &self.order.spec;
-            for mount in &spec.volumes {
-                if let Some(volume) = spec.volume_of(mount, None) {
-                    self.handovers.remove(&volume).await;
-                }
+            for volume in &named {
+                self.handovers.remove(volume).await;
             }
         }
         started

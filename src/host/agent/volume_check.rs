@@ -9,15 +9,11 @@ mod mounts;
 mod probe;
 mod records;
 mod scan;
-mod times;
 
-pub(crate) use self::mounts::{MountEntry, mounts_in, sandbox_of};
-pub(crate) use self::probe::{DiskEvidence, DiskLayout, ProbeMoment, VolumeProbe};
+pub(crate) use self::mounts::{MountEntry, MountOwner, mounts_in, sandbox_of, shown_devices};
+pub(crate) use self::probe::{DiskLayout, UNKNOWN_WORD, VolumeProbe};
 pub(crate) use self::records::DirectoryRecords;
-pub(crate) use self::scan::{
-    KERNEL_TYPES, RECOVERED_FILES, directory_key, has_files, is_reachable,
-};
-pub(crate) use self::times::{FileTimes, PathTimes, lacks_change};
+pub(crate) use self::scan::{KERNEL_TYPES, directory_key, has_files, is_reachable};
 use super::launch_spec::{LaunchSpec, TaskOwner};
 use super::runtime::{Runtime, RuntimeError};
 use super::volume_staging::exchanged_volume;
@@ -25,17 +21,20 @@ use crate::model::allocation::ReportKind;
 use crate::model::job::TaskSpec;
 use crate::model::volume::{VolumeId, VolumeIdentity, remedies, rolled_back_text};
 
-/// The start of the warning for a volume whose mounts can't be read. It is a task's last warning.
+/// The start of the text for a volume whose mounts can't be read. It is a task's last warning.
 const UNREAD_MOUNTS: &str = "can't check that the disks of volume";
 
 /// Checks that each volume which the cluster knows on this node is still there, and the same.
+/// `container` is the one that the task already has, or its image.
 ///
 /// # Errors
 /// One is not, or that can't be found out.
-pub(super) async fn check(runtime: &dyn Runtime, order: &LaunchSpec) -> Result<(), RuntimeError> {
-    for name in order.expected_volumes.keys() {
-        probe_volume(runtime, &order.owner, name, ProbeMoment::BeforeUse).await?;
-    }
+pub(super) async fn check(
+    runtime: &dyn Runtime,
+    order: &LaunchSpec,
+    container: Option<&str>,
+) -> Result<(), RuntimeError> {
+    probe_expected(runtime, order, container).await?;
     check_identities(runtime, order).await
 }
 
@@ -49,24 +48,46 @@ pub(super) async fn check_early(
 ) -> Result<(), RuntimeError> {
     match check_identities(runtime, order).await {
         Err(RuntimeError::VolumeNotReady(ReportKind::VolumeMissing, _)) => {
-            check(runtime, order).await
+            match probe_expected(runtime, order, None).await {
+                Ok(()) => check_identities(runtime, order).await,
+                // It may need the task's image, which the later check has.
+                Err(_) => Ok(()),
+            }
         }
         checked => checked,
     }
 }
 
-/// Updates the record of a volume whose directory no listing can scan.
+async fn probe_expected(
+    runtime: &dyn Runtime,
+    order: &LaunchSpec,
+    container: Option<&str>,
+) -> Result<(), RuntimeError> {
+    let image = probe_image(&order.spec, container.or(order.image_id.as_deref()));
+    for name in order.expected_volumes.keys() {
+        probe_volume(runtime, &order.owner, name, image).await?;
+    }
+    Ok(())
+}
+
+/// A probe has the engine's default runtime, so it must not run an image that needs a sandbox.
+fn probe_image<'a>(spec: &TaskSpec, image: Option<&'a str>) -> Option<&'a str> {
+    image.filter(|_| spec.options.runtime.is_none())
+}
+
+/// Updates the record of a volume whose directory no listing can scan. It may run `image`, which is
+/// the ID of an image, or a container that has one.
 ///
 /// # Errors
-/// The volume can no longer be read.
+/// The volume's mounts can't be read.
 pub(super) async fn probe_volume(
     runtime: &dyn Runtime,
     owner: &TaskOwner,
     name: &str,
-    moment: ProbeMoment,
+    image: Option<&str>,
 ) -> Result<(), RuntimeError> {
     match runtime.volume_store() {
-        Some(store) => store.probe_volume(owner, name, moment).await,
+        Some(store) => store.probe_volume(owner, name, image).await,
         None => Ok(()),
     }
 }
@@ -100,28 +121,48 @@ async fn check_identities(runtime: &dyn Runtime, order: &LaunchSpec) -> Result<(
     Ok(())
 }
 
+/// Records the disks of a volume that a task's `container` has. Returns a warning for the task's
+/// status if they can't be checked.
+async fn record_disks(
+    runtime: &dyn Runtime,
+    owner: &TaskOwner,
+    spec: &TaskSpec,
+    container: Option<&str>,
+    name: &str,
+) -> Option<String> {
+    let listed = runtime.volumes(owner, name, false).await.map(drop);
+    let probed = probe_volume(runtime, owner, name, probe_image(spec, container)).await;
+    let is_disposable = spec.volumes.iter().any(|mount| {
+        spec.volume_of(mount, None).is_some_and(|volume| volume.name == name)
+            && spec.options.mounts.get(&mount.target).is_some_and(|how| how.disposable)
+    });
+    match probed.and(listed).err()? {
+        RuntimeError::VolumeNotReady(_, text) => (!is_disposable).then_some(text),
+        error => {
+            tracing::warn!(volume = name, %error, "can't record the disks of a volume");
+            None
+        }
+    }
+}
+
 /// Records that a task has started, and so may write files before its volumes are listed again.
 /// Returns a warning for the task's status if one of them could not be checked.
 pub(super) async fn record_start(
     runtime: &dyn Runtime,
     order: &LaunchSpec,
+    container: &str,
     records: &DirectoryRecords,
 ) -> Option<String> {
     let mut warning = None;
     for mount in &order.spec.volumes {
         let Some(volume) = order.spec.volume_of(mount, None) else { continue };
-        // A listing records the directory, and `check` has listed only the expected ones.
-        if !order.expected_volumes.contains_key(&volume.name)
-            && let Err(error) = runtime.volumes(&order.owner, &volume.name, false).await
-        {
-            tracing::warn!(volume = volume.name, %error, "can't record the directory of a volume");
+        // `check` has recorded the expected ones.
+        if !order.expected_volumes.contains_key(&volume.name) {
+            let recorded =
+                record_disks(runtime, &order.owner, &order.spec, Some(container), &volume.name);
+            warning = recorded.await.or(warning);
         }
         records.record_start(&volume, !mount.read_only).await;
-        let probed = probe_volume(runtime, &order.owner, &volume.name, ProbeMoment::AfterStart);
-        if let Err(error) = probed.await {
-            tracing::warn!(volume = volume.name, %error, "can't record the contents of a volume");
-        }
-        warning = unread_mounts_warning(records, &order.owner, &volume).await.or(warning);
     }
     warning
 }
@@ -132,36 +173,28 @@ pub(super) async fn check_running(
     runtime: &dyn Runtime,
     owner: &TaskOwner,
     spec: &TaskSpec,
-    records: &DirectoryRecords,
+    container: Option<&str>,
     warnings: &str,
 ) -> String {
     let mut warning = None;
     for mount in &spec.volumes {
         let Some(volume) = spec.volume_of(mount, None) else { continue };
-        let listed = runtime.volumes(owner, &volume.name, false).await.map(drop);
-        let probed = probe_volume(runtime, owner, &volume.name, ProbeMoment::InUse).await;
-        if let Err(error) = listed.and(probed) {
-            tracing::warn!(volume = volume.name, %error, "can't check the contents of a volume");
-        }
-        warning = unread_mounts_warning(records, owner, &volume).await.or(warning);
+        warning = record_disks(runtime, owner, spec, container, &volume.name).await.or(warning);
     }
     let others = warnings.split(UNREAD_MOUNTS).next().unwrap_or_default().trim_end_matches("; ");
     let all = [others, warning.as_deref().unwrap_or_default()];
     Vec::from_iter(all.into_iter().filter(|text| !text.is_empty())).join("; ")
 }
 
-async fn unread_mounts_warning(
-    records: &DirectoryRecords,
-    owner: &TaskOwner,
-    volume: &VolumeId,
-) -> Option<String> {
-    records.history(volume).await.ok()?.has_unread_mounts.then(|| {
-        format!(
-            "{UNREAD_MOUNTS} {} are mounted, so only their times can show old files; run the \
-             agent of {} as root with the engine's directory",
-            volume.name, owner.node
-        )
-    })
+/// The error for a volume whose mounts can't be read, and the warning for a task that runs on it.
+pub(super) fn unread_mounts(owner: &TaskOwner, name: &str, why: &RuntimeError) -> RuntimeError {
+    let text = format!(
+        "{UNREAD_MOUNTS} {name} are mounted, so no task can start on its data: {why}; run the \
+         agent of {} as root with the engine's directory, or with --no-volume-disks if no volume \
+         there has a separate disk",
+        owner.node
+    );
+    RuntimeError::VolumeNotReady(ReportKind::VolumeMissing, text)
 }
 
 /// The error for a volume that must not be created.

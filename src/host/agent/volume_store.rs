@@ -20,7 +20,7 @@ use super::launch_spec::TaskOwner;
 use super::locks::{self, LockKey};
 use super::runtime::{RuntimeError, RuntimeFuture};
 use super::simulated_volumes::SimulatedVolumes;
-use super::volume_check::{ProbeMoment, mounts_in};
+use super::volume_check::mounts_in;
 use super::volume_staging::{StagingDirectory, staged_bytes};
 use super::writer_probe::CopyContents;
 use crate::rpc::v1::{StagedCopy, TransferRequest, VolumeFacts};
@@ -87,7 +87,7 @@ pub trait VolumeStore: Send + Sync {
         &'a self,
         _: &'a TaskOwner,
         _name: &'a str,
-        _: ProbeMoment,
+        _image: Option<&'a str>,
     ) -> RuntimeFuture<'a, ()> {
         Box::pin(async { Ok(()) })
     }

@@ -315,6 +315,11 @@ pub struct NodeFlags {
     /// Socket of the Docker engine [default: that of DOCKER_HOST, or /var/run/docker.sock]
     #[arg(long, env = "ORCH_DOCKER_SOCKET", value_name = "PATH")]
     pub docker_socket: Option<String>,
+    /// Declare that no volume of the engine has a separate disk, so that jobs start even if its
+    /// mounts can't be read
+    #[arg(long, env = "ORCH_NO_VOLUME_DISKS", num_args = 0..=1, default_missing_value = "true",
+          default_value = "false", require_equals = true, value_name = "BOOL")]
+    pub no_volume_disks: bool,
     /// File with this node's registry credentials, in the format of `docker login`
     /// [default: config.json in DOCKER_CONFIG or ~/.docker]
     #[arg(long, env = "ORCH_DOCKER_CONFIG", value_name = "FILE")]
@@ -446,6 +451,7 @@ impl NodeFlags {
                 ..Resources::default()
             },
             docker_socket: self.docker_socket.clone().or_else(docker_host),
+            no_volume_disks: self.no_volume_disks,
             docker_config: Some(self.docker_config.clone().unwrap_or_else(docker_config)),
             secrets_dir: self.secrets_dir.clone(),
             program: None,

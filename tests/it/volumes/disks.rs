@@ -40,6 +40,8 @@ enum RelayFault {
     RemoveVolume(String),
     /// Refuses the images of temporary containers, as an authorization plugin may.
     RefuseImports,
+    /// Also refuses the containers that probe a volume with a task's image.
+    RefuseProbes,
 }
 
 /// Relays a socket to the engine.
@@ -66,8 +68,16 @@ fn relay(mut agent: UnixStream, fault: &RelayFault) -> io::Result<()> {
     let mut buffer = vec![0; 1 << 16];
     while let Ok(length @ 1..) = agent.read(&mut buffer) {
         let text = String::from_utf8_lossy(&buffer[..length]);
-        if matches!(fault, RelayFault::RefuseImports) && text.contains("/images/create?fromSrc") {
-            agent.write_all(b"HTTP/1.1 403 Forbidden\r\nContent-Length: 6\r\n\r\ndenied")?;
+        let is_import = text.contains("/images/create?fromSrc");
+        let is_refused = match fault {
+            RelayFault::RemoveVolume(_) => false,
+            RelayFault::RefuseImports => is_import,
+            RelayFault::RefuseProbes => is_import || text.contains("create?name=orch-volume-probe"),
+        };
+        if is_refused {
+            agent.write_all(
+                b"HTTP/1.1 403 Forbidden\r\nConnection: close\r\nContent-Length: 6\r\n\r\ndenied",
+            )?;
             // An agent that can't send the rest of its request takes the engine for down.
             io::copy(&mut agent, &mut io::sink())?;
             break;
@@ -366,16 +376,14 @@ fn a_container_waits_for_a_removed_volume_and_for_a_disk_that_its_agent_cannot_r
     shell.wait(&format!("[ $(wc -l < {data}/starts) = 2 ]"));
 }
 
-#[test]
-fn a_container_waits_for_its_disk_although_no_mounts_can_be_read() {
-    let name = format!("unread{}", std::process::id());
-    let _volumes = Volumes(name.clone());
-    let mut cluster = quick_server();
+/// Starts a job that counts its starts in a volume, and then hides that from its agent. Returns the
+/// volume's directory.
+fn run_behind_relay(cluster: &mut Cluster, name: &str, fault: RelayFault) -> String {
     let image = require_image();
     let socket = cluster.path().join("engine");
-    start_relay(&socket, RelayFault::RefuseImports);
+    start_relay(&socket, fault);
     cluster.agent("n1", &["--runtime", "docker", "--docker-socket", socket.to_str().unwrap()]);
-    let shell = Shell::admin(&cluster);
+    let shell = Shell::admin(cluster);
     cluster.submit(&format!(
         "job: db\nreplicas: 1\nimage: {image}\nshutdown_delay: 0s\nstop_signal: SIGKILL\n\
          update: {{ min_healthy: 0s }}\nvolumes: ['{name}:/db']\n\
@@ -385,29 +393,59 @@ fn a_container_waits_for_its_disk_although_no_mounts_can_be_read() {
     let volumes = engine_volumes(&shell);
     let data = format!("{volumes}/{name}/_data");
     shell.wait(&format!("test -s {data}/starts; orch volume status {name} | grep 'n1: present'"));
+    hide_from_agent(cluster, &volumes);
+    data
+}
 
-    // This agent has not started the replica.
-    hide_from_agent(&mut cluster, &volumes);
-    let warning =
-        format!("orch status db | grep ' healthy .*check that the disks of volume {name}'");
-    shell.wait(&warning);
+#[test]
+fn the_image_of_a_task_shows_its_disk_if_the_engine_refuses_the_shell_of_the_host() {
+    let name = format!("image{}", std::process::id());
+    let _volumes = Volumes(name.clone());
+    let mut cluster = quick_server();
+    let data = run_behind_relay(&mut cluster, &name, RelayFault::RefuseImports);
+    let shell = Shell::admin(&cluster);
+    let reset = format!("orch status db | grep 'may be outdated: orch volume reset {name}'");
 
-    // The files are copied to a disk, and stay below its mount point. Times have whole seconds.
-    shell.run(&format!("orch stop db --wait; cp -a {data} disk; sleep 2")).ok();
+    // The times of files don't matter.
+    shell.run(&format!("orch stop db --wait; touch -d @1 {data}/starts {data}")).ok();
+    shell.run("orch restart db --detach").ok();
+    shell.wait(&format!("[ $(wc -l < {data}/starts) = 2 ]"));
+
+    // The files are copied to a disk, and stay below its mount point.
+    shell.run(&format!("orch stop db --wait; cp -a {data} disk")).ok();
     let disk = BindMount::new(&shell, "disk", &data);
     shell.run("orch restart db --detach").ok();
-    shell.wait("[ $(wc -l < disk/starts) = 2 ]");
-    shell.wait(&warning);
+    shell.wait(&reset);
+    shell.run(&format!("orch volume reset {name}")).ok();
+    shell.wait("[ $(wc -l < disk/starts) = 3 ]");
     shell.run("orch stop db --wait").ok();
-    let records = cluster.member("n1").data_dir.join("volume-directories").display().to_string();
-    let time = "$(stat -c %Y disk/starts)";
-    shell.wait(&format!(r#"grep -r '"durable":{{[^}}]*"starts":'{time} {records}"#));
 
     drop(disk);
-    shell.run("orch restart db --detach").ok();
-    shell.wait(&format!("orch status db | grep 'may be outdated: orch volume reset {name}'"));
-    shell.run(&format!("[ $(wc -l < {data}/starts) = 1 ]")).ok();
+    shell.run(&format!("touch {data}/starts {data}; orch restart db --detach")).ok();
+    shell.wait(&reset);
+    shell.run(&format!("[ $(wc -l < {data}/starts) = 2 ]")).ok();
     let _disk = BindMount::new(&shell, "disk", &data);
-    shell.wait("[ $(wc -l < disk/starts) = 3 ]");
+    shell.wait("[ $(wc -l < disk/starts) = 4 ]");
+    shell.run("orch stop db --wait").ok();
+}
+
+#[test]
+fn a_container_waits_if_no_mounts_can_be_read_unless_its_host_has_no_disks() {
+    let name = format!("unread{}", std::process::id());
+    let _volumes = Volumes(name.clone());
+    let mut cluster = quick_server();
+    let data = run_behind_relay(&mut cluster, &name, RelayFault::RefuseProbes);
+    let shell = Shell::admin(&cluster);
+    shell
+        .wait(&format!("orch status db | grep ' healthy .*check that the disks of volume {name}'"));
+
+    shell.run("orch stop db --wait; orch restart db --detach").ok();
+    shell.wait("orch status db | grep -v ' healthy ' | grep -e --no-volume-disks");
+    shell.run(&format!("[ $(wc -l < {data}/starts) = 1 ]")).ok();
+
+    cluster.stop("n1");
+    cluster.arguments("n1").push("--no-volume-disks".to_owned());
+    cluster.start_member("n1");
+    shell.wait(&format!("[ $(wc -l < {data}/starts) = 2 ]"));
     shell.run("orch stop db --wait").ok();
 }

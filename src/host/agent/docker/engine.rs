@@ -95,6 +95,7 @@ pub(crate) struct DockerSettings {
     dns: Option<Dns>,
     pub(super) network: ClusterNetwork,
     pub(super) data_dir: PathBuf,
+    pub(super) no_volume_disks: bool,
     image_gc_threshold: u8,
 }
 
@@ -105,6 +106,7 @@ impl DockerSettings {
             dns,
             network,
             data_dir: config.data_dir.clone(),
+            no_volume_disks: config.no_volume_disks,
             image_gc_threshold: config.image_gc_threshold,
             socket: config.docker_socket.clone(),
             allowed: HostAccess::from_config(config),

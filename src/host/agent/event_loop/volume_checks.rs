@@ -4,7 +4,7 @@
 use super::{Event, EventLoop};
 use crate::agent::converge;
 use crate::agent::launch_spec::TaskKey;
-use crate::agent::volume_check::{DirectoryRecords, check_running};
+use crate::agent::volume_check::check_running;
 
 impl EventLoop {
     pub(super) fn check_running_volumes(&mut self) {
@@ -33,10 +33,11 @@ impl EventLoop {
                 let spec = spec.clone();
                 let before = task.warning().to_owned();
                 let starts = self.starts.clone();
-                let records = DirectoryRecords::new(&self.config.data_dir, self.offload);
+                let handle = task.handle().map(str::to_owned);
                 self.spawn(async move {
                     let _permit = starts.acquire().await;
-                    let text = check_running(&*runtime, &owner, &spec, &records, &before).await;
+                    let text =
+                        check_running(&*runtime, &owner, &spec, handle.as_deref(), &before).await;
                     (text != before)
                         .then_some(Event::Reconcile(converge::Event::Warning { key, text }))
                 });

@@ -8,21 +8,27 @@ use std::path::{Path, PathBuf};
 use super::files::TaskDir;
 use super::runtime::read_job;
 use super::writers::{all_processes, by_parent, descendants, has_link, task_dir_of};
-use crate::agent::volume_check::{MountEntry, sandbox_of};
+use crate::agent::volume_check::{MountEntry, MountOwner, sandbox_of, shown_devices};
 
-/// Whether there is evidence that a task has made a mount in a volume; any other is a disk. `tasks`
-/// has the directories of the tasks.
-pub(super) fn is_of_task(mount: &MountEntry, tasks: &Path, volume: &Path) -> bool {
+/// A mount in a volume is a task's only with evidence. `tasks` has the directories of the tasks.
+pub(super) fn owner_of(mount: &MountEntry, tasks: &Path, volume: &Path) -> MountOwner {
     if mount.is_fuse() {
         let servers = mount.servers();
-        return !servers.is_empty()
-            && processes_with(tasks, volume).is_ok_and(|processes| servers.is_subset(&processes));
+        let processes = processes_with(tasks, volume).unwrap_or_default();
+        if !servers.is_empty() && servers.is_subset(&processes) {
+            return MountOwner::Task;
+        }
+        let has_unknown_server = processes.iter().any(|process| {
+            shown_devices(Path::new(&format!("/proc/{process}"))).is_some_and(|all| all.is_empty())
+        });
+        return if has_unknown_server { MountOwner::Unknown } else { MountOwner::Operator };
     }
     let all = fs::read_dir(tasks).into_iter().flatten().flatten();
     // A relative path may have begun in a sandbox.
     let sandboxes = all.map(|entry| TaskDir(entry.path()).sandbox());
     let own = sandboxes.chain([tasks.to_owned(), volume.to_owned()]);
-    mount.is_stored_in(&Vec::from_iter(own.filter_map(|path| path.canonicalize().ok())))
+    let own = Vec::from_iter(own.filter_map(|path| path.canonicalize().ok()));
+    if mount.is_stored_in(&own) { MountOwner::Task } else { MountOwner::Operator }
 }
 
 /// The running processes of the tasks that have a volume.

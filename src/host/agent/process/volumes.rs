@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use parking_lot::Mutex;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
-use super::mounts::is_of_task;
+use super::mounts::owner_of;
 use super::{remove_tree, size_of};
 use crate::agent::launch_spec::TaskOwner;
 use crate::agent::runtime::RuntimeFuture;
@@ -128,8 +128,8 @@ impl ProcessVolumes {
             let directory = self.path(&volume.name);
             let tasks = tasks.to_owned();
             let path = directory.clone();
-            let of_task = move |mount: &MountEntry| is_of_task(mount, &tasks, &path);
-            records.identify(volume, directory, true, of_task).await?;
+            let owner = move |mount: &MountEntry| owner_of(mount, &tasks, &path);
+            records.identify(volume, directory, true, owner).await?;
         }
         Ok(listed)
     }

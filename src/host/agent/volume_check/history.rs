@@ -12,9 +12,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::marks::MarkRecord;
-use super::probe::{DiskEvidence, DiskLayout, ProbeMoment, VolumeProbe};
+use super::probe::{DiskLayout, VolumeProbe};
 use super::scan::{DirectoryFacts, DirectoryMap, TOP, file_time};
-use super::times::FileTimes;
 use crate::model::volume::VolumeIdentity;
 
 const VERSIONS_KEPT: usize = 16;
@@ -56,15 +55,9 @@ pub(super) struct DirectoryVersion {
     directories: DirectoryMap,
     #[serde(default)]
     uses: BTreeMap<String, DirectoryUse>,
-    /// What a later probe is compared with.
-    #[serde(default)]
-    probe: Option<VolumeProbe>,
     /// The different layouts that probes have found, the current one last.
     #[serde(default)]
     layouts: Vec<DiskLayout>,
-    /// What stands in for the layouts while no mounts can be read.
-    #[serde(default)]
-    times: FileTimes,
 }
 
 impl DirectoryVersion {
@@ -72,22 +65,24 @@ impl DirectoryVersion {
         Self { label: label.clone(), ..Self::default() }
     }
 
-    fn record_layout(&mut self, layout: Option<DiskLayout>) {
-        let Some(layout) = layout else { return };
-        self.layouts.retain(|known| known.keys != layout.keys);
+    fn record_layout(&mut self, layout: DiskLayout) {
+        self.layouts.retain(|known| !known.is_same(&layout));
         self.layouts.push(layout);
         if self.layouts.len() > FORMER_KEYS_KEPT {
             self.layouts.remove(0);
         }
     }
 
-    /// Whether a layout lacks a disk that the last probe has found, or else the last scan.
-    fn is_reverted_in(&self, layout: &DiskLayout) -> bool {
-        if self.layouts.is_empty() {
-            layout.lacks_disk_of(&self.directories)
-        } else {
-            layout.is_reverted_from(&self.layouts)
-        }
+    /// Whether a probe has found other directories that are empty, were left behind, or lack a disk.
+    fn is_replaced_in(&self, probe: &VolumeProbe) -> bool {
+        let now = &probe.layout;
+        let Some((last, earlier)) = self.layouts.split_last() else {
+            return now.lacks_disk_of(&self.directories);
+        };
+        !now.is_same(last)
+            && (!probe.has_files
+                || now.lacks_disk_in(last)
+                || earlier.iter().any(|one| one.is_same(now)))
     }
 
     fn record_use(&mut self) {
@@ -170,7 +165,6 @@ impl DirectoryVersion {
         self.directories = found;
         // No probe follows the disks while scans do.
         self.layouts.clear();
-        self.times = FileTimes::default();
         let has_unused = self.directories.iter().any(|(path, now)| {
             self.uses.get(path).is_none_or(|last| last.directory.key != now.key)
         });
@@ -191,9 +185,12 @@ pub(crate) struct DirectoryHistory {
     store: String,
     #[serde(default)]
     pub(super) marks: MarkRecord,
-    /// Neither a scan nor a probe can read its mounts, so only their times can show old files.
+    /// The image for probes that have no task.
     #[serde(default)]
-    pub(super) has_unread_mounts: bool,
+    pub(crate) probe_image: Option<String>,
+    /// The paths at which a FUSE mount of an unknown owner is a task's.
+    #[serde(default)]
+    pub(super) task_mounts: BTreeSet<String>,
     /// The subpaths that tasks have had, each with the label of the volume then.
     #[serde(default)]
     pub(super) subpaths: BTreeMap<String, String>,
@@ -201,10 +198,7 @@ pub(crate) struct DirectoryHistory {
 
 impl DirectoryHistory {
     pub(super) fn is_empty(&self) -> bool {
-        self.versions.is_empty()
-            && self.marks == MarkRecord::default()
-            && !self.has_unread_mounts
-            && self.subpaths.is_empty()
+        self.versions.is_empty() && self.marks == MarkRecord::default() && self.subpaths.is_empty()
     }
 
     /// The paths that have another directory than in the version whose files the current one lacks.
@@ -240,10 +234,15 @@ impl DirectoryHistory {
     pub(super) fn observe(
         &mut self,
         label: &VolumeIdentity,
-        found: DirectoryMap,
+        mut found: DirectoryMap,
         has_entry_before: impl Fn(&str, Duration) -> bool,
     ) {
-        self.has_unread_mounts = false;
+        // A mount that was there before a task's FUSE server stays the operator's.
+        for (path, now) in &mut found {
+            let last = self.versions.last().and_then(|last| last.directories.get(path));
+            now.may_be_of_task &=
+                last.is_none_or(|last| last.may_be_of_task || last.key != now.key);
+        }
         let is_own = |version: &DirectoryVersion| !version.label.differs_from(label);
         let same = self.versions.iter().rposition(|one| is_own(one) && one.is_shown_by(&found));
         let current = match same.or(self.with_data(label)) {
@@ -259,84 +258,32 @@ impl DirectoryHistory {
         self.push(current);
     }
 
-    /// The last probe of the directory with the data, if that is still of use.
-    pub(crate) fn last_probe(&self, listed: &VolumeIdentity) -> Option<VolumeProbe> {
-        self.versions[self.with_data(&self.label_of(listed))?].probe
-    }
-
-    /// Whether a probe has read the mounts of the directory with the data, or a scan has found a disk.
-    pub(crate) fn has_known_disks(&self, listed: &VolumeIdentity) -> bool {
-        self.with_data(&self.label_of(listed)).is_some_and(|index| {
-            let known = &self.versions[index];
-            !known.layouts.is_empty() || known.directories.values().any(|facts| facts.is_disk)
-        })
-    }
-
-    /// The times that probes have found in the directory with the data.
-    pub(crate) fn file_times(&self, listed: &VolumeIdentity) -> FileTimes {
-        let with_data = self.with_data(&self.label_of(listed));
-        with_data.map(|index| self.versions[index].times.clone()).unwrap_or_default()
-    }
-
-    /// Whether tasks may have made changes of which only a probe can keep evidence.
-    pub(super) fn needs_file_times(&self, is_in_use: bool, now: u64) -> bool {
-        self.has_unread_mounts
-            && self.versions.last().is_none_or(|current| {
-                if is_in_use { current.times.is_due(now) } else { current.is_in_use }
-            })
-    }
-
     fn label_of(&self, listed: &VolumeIdentity) -> VolumeIdentity {
         let version = self.versions.iter().find(|one| one.identity.as_ref() == Some(listed));
         version.map_or(listed, |one| &one.label).clone()
     }
 
     /// Records a probe of the volume that was listed with this identity.
-    pub(super) fn observe_probe(
-        &mut self,
-        listed: &VolumeIdentity,
-        probe: VolumeProbe,
-        evidence: DiskEvidence,
-        moment: ProbeMoment,
-    ) {
-        let DiskEvidence { layout, lacks_change, times } = evidence;
+    pub(super) fn observe_probe(&mut self, listed: &VolumeIdentity, probe: VolumeProbe) {
+        self.probe_image = probe.image.clone().or(self.probe_image.take());
         let label = self.label_of(listed);
-        let with_data = self.with_data(&label);
-        if moment != ProbeMoment::AfterStart
-            && let Some(index) = with_data
+        let emptied = self.current(&label).filter(|one| one.emptied_from.is_some());
+        if emptied
+            .and_then(|one| one.layouts.last())
+            .is_some_and(|last| last.is_same(&probe.layout))
         {
-            let known = &self.versions[index];
-            let is_reverted =
-                lacks_change || layout.as_ref().is_some_and(|now| known.is_reverted_in(now));
-            let fuller = known.probe.filter(|last| probe.is_newly_empty(*last));
-            if (is_reverted || fuller.is_some())
-                && self.current(&label).is_some_and(|one| one.emptied_from.is_some())
-            {
-                return;
-            }
-            if is_reverted || fuller.is_some_and(|last| probe.is_unchanged_since(last)) {
-                let mut emptied = known.emptied(&label, DirectoryMap::new());
-                emptied.layouts.clone_from(&known.layouts);
-                emptied.record_layout(layout);
-                self.push(emptied);
-                return;
-            }
+            return;
         }
-        let mut current = match with_data {
+        let mut current = match self.with_data(&label) {
+            Some(index) if self.versions[index].is_replaced_in(&probe) => {
+                let known = &self.versions[index];
+                let emptied = known.emptied(&label, DirectoryMap::new());
+                DirectoryVersion { layouts: known.layouts.clone(), ..emptied }
+            }
             Some(index) => self.versions.remove(index),
             None => DirectoryVersion::new(&label),
         };
-        current.probe = match moment {
-            _ if probe.has_files() => Some(probe),
-            ProbeMoment::AfterStart => Some(probe),
-            // A new container gives an empty volume the times of the directory in its image.
-            ProbeMoment::BeforeUse => None,
-            ProbeMoment::InUse => current.probe.filter(|last| !last.has_files()),
-        };
-        if let Some(times) = times {
-            current.times = times;
-        }
-        current.record_layout(layout);
+        current.record_layout(probe.layout);
         self.push(current);
     }
 
@@ -363,6 +310,24 @@ impl DirectoryHistory {
         }
     }
 
+    /// Records that a task may start on the current directories. If they lack a mount that may have
+    /// been a task's, an operator has accepted that with a reset, which holds from now on.
+    pub(super) fn accept_task_mounts(&mut self) {
+        let Some((current, earlier)) = self.versions.split_last() else { return };
+        let mut accepted = BTreeSet::new();
+        for (path, known) in earlier.iter().flat_map(|version| &version.directories) {
+            let now = current.directories.get(path);
+            if known.may_be_of_task && now.is_none_or(|now| !now.is_root || now.key.is_empty()) {
+                accepted.insert(path.clone());
+            }
+        }
+        for version in &mut self.versions {
+            version.directories.retain(|path, _| !accepted.contains(path));
+            version.uses.retain(|path, _| !accepted.contains(path));
+        }
+        self.task_mounts.extend(accepted);
+    }
+
     /// Records that a task has started on the current directories, which now have the data.
     pub(super) fn record_start(&mut self) {
         if let Some(current) = self.versions.last_mut() {
@@ -379,9 +344,7 @@ impl DirectoryHistory {
             current.emptied_from = None;
             current.directories.clear();
             current.uses.clear();
-            current.probe = None;
             current.layouts.clear();
-            current.times = FileTimes::default();
         }
     }
 
@@ -406,21 +369,26 @@ mod tests {
 
     /// The identity after a scan. Each word is `PATH=KEY`, with `+` if that has files; a key in
     /// capitals is that of a plain subdirectory, and one that begins with `disk` is on a mounted one.
+    /// One that ends with `?` may be a task's mount.
     /// The word `stale` says that the files are from before the last start, `start` that a task
     /// starts after the scan.
     fn observe(history: &mut DirectoryHistory, words: &str) -> String {
         let found = words.split(' ').filter(|word| word.contains('=')).map(|word| {
             let (path, rest) = word.split_once('=').unwrap();
-            let key = rest.trim_end_matches('+').to_owned();
+            let key = rest.trim_end_matches(['+', '?']).to_owned();
             let is_root = key == key.to_lowercase();
             let has_files = rest.ends_with('+');
             let is_disk = key.starts_with("disk");
             let mount_depth = usize::from(is_disk);
-            (path.to_owned(), DirectoryFacts { key, is_root, has_files, mount_depth, is_disk })
+            let may_be_of_task = rest.contains('?');
+            let facts =
+                DirectoryFacts { key, is_root, has_files, mount_depth, is_disk, may_be_of_task };
+            (path.to_owned(), facts)
         });
         let label = VolumeIdentity::assigned("data");
         history.observe(&label, found.collect(), |_, _| words.contains("stale"));
         if words.contains("start") {
+            history.accept_task_mounts();
             history.record_start();
         }
         history.current(&label).unwrap().identity.clone().unwrap_or(label).0
@@ -477,56 +445,34 @@ mod tests {
         assert_eq!(identities(&["=disk+ start", "=disk2+ stale"]), "aa");
     }
 
-    /// Whether a volume counts as another after each probe. A probe has its time, and the time of the
-    /// last change if the volume is empty.
-    fn replaced(probes: &[(ProbeMoment, u64, Option<u64>)]) -> Vec<bool> {
+    /// Whether a volume counts as another after a probe. Each word is `PATH=KEY`, with commas between
+    /// the words of the key, or `empty`.
+    fn probe(history: &mut DirectoryHistory, words: &str, depth: usize) -> bool {
         let label = VolumeIdentity::assigned("data");
+        let pairs = words.split(' ').filter_map(|word| word.split_once('='));
+        let keys = pairs.map(|(path, key)| (path.to_owned(), key.replace(',', " "))).collect();
+        let layout = DiskLayout { keys, depth };
+        let has_files = !words.contains("empty");
+        history.observe_probe(&label, VolumeProbe { layout, has_files, image: None });
+        history.current(&label).unwrap().identity.is_some()
+    }
+
+    fn replaced(probes: &[(&str, usize)]) -> Vec<bool> {
         let mut history = DirectoryHistory::default();
-        let mut listed = label.clone();
-        let mut results = Vec::new();
-        for &(moment, at, empty_since) in probes {
-            history.observe_probe(
-                &listed,
-                VolumeProbe { at, empty_since },
-                DiskEvidence::default(),
-                moment,
-            );
-            listed = history.current(&label).unwrap().identity.clone().unwrap_or(label.clone());
-            results.push(listed != label);
-        }
-        results
+        probes.iter().map(|&(words, depth)| probe(&mut history, words, depth)).collect()
     }
 
     #[test]
-    fn a_probe_distinguishes_a_missing_disk_from_a_volume_that_its_program_has_emptied() {
-        use ProbeMoment::{AfterStart, BeforeUse};
-        let full = (BeforeUse, 10, None);
-        let below = (BeforeUse, 20, Some(5));
-        let touched = (BeforeUse, 30, Some(25));
-        assert_eq!(replaced(&[full, below, touched, full]), [false, true, true, false]);
-        // The container that is then created sets the time back, whether it starts or not.
-        assert_eq!(replaced(&[full, touched, (BeforeUse, 40, Some(1))]), [false; 3]);
-        // The disk was still empty just after the first start.
-        assert_eq!(replaced(&[(AfterStart, 10, Some(1)), below]), [false, true]);
-        assert_eq!(replaced(&[(AfterStart, 10, Some(5)), below]), [false; 2]);
+    fn a_probe_distinguishes_an_empty_disk_from_a_volume_that_its_program_has_emptied() {
+        let full = ("=old", 1);
+        assert_eq!(replaced(&[full, ("=old empty", 1), full]), [false; 3]);
+        // Its first files may be a part of a copy.
+        let probes = [full, ("=disk empty", 5), ("=disk", 5), full];
+        assert_eq!(replaced(&probes), [false, true, true, false]);
     }
 
     #[test]
     fn a_probe_notices_old_files_by_the_disks_of_a_volume() {
-        let replaced = |layouts: &[(&str, usize)]| {
-            let label = VolumeIdentity::assigned("data");
-            let mut history = DirectoryHistory::default();
-            let each = layouts.iter().map(|&(words, depth)| {
-                let pairs = words.split(' ').filter_map(|word| word.split_once('='));
-                let keys = pairs.map(|(path, key)| (path.to_owned(), key.to_owned())).collect();
-                let layout = Some(DiskLayout { keys, depth });
-                let evidence = DiskEvidence { layout, ..DiskEvidence::default() };
-                let probe = VolumeProbe { at: 1, empty_since: None };
-                history.observe_probe(&label, probe, evidence, ProbeMoment::BeforeUse);
-                history.current(&label).unwrap().identity.is_some()
-            });
-            each.collect::<Vec<_>>()
-        };
         let disk = ("=disk", 5);
         assert_eq!(replaced(&[disk, ("=old", 1), ("=old", 1), disk]), [false, true, true, false]);
         assert_eq!(replaced(&[disk, ("=next", 5), disk]), [false, false, true]);
@@ -535,17 +481,38 @@ mod tests {
     }
 
     #[test]
+    fn without_the_mounts_of_the_host_only_the_same_directory_passes() {
+        let disk = ("=/,2,?,id", 0);
+        assert_eq!(replaced(&[disk, ("=/data,7,?,root", 0), disk]), [false, true, false]);
+        assert_eq!(replaced(&[disk, ("=/,2,?,other", 0)]), [false, true]);
+        // Other programs read more or less of it.
+        assert_eq!(replaced(&[disk, ("=/,2,99,id", 5), disk, ("=/", 0)]), [false; 4]);
+    }
+
+    #[test]
     fn a_disk_that_a_scan_has_found_is_known_to_probes() {
-        let label = VolumeIdentity::assigned("data");
         for (words, has_disk) in [("=old+", false), ("=disk+", true), ("=top+ pg=disk+", true)] {
             let mut history = DirectoryHistory::default();
             observe(&mut history, words);
-            assert_eq!(history.has_known_disks(&label), has_disk, "{words}");
-            let layout = Some(DiskLayout { keys: BTreeMap::new(), depth: 1 });
-            let evidence = DiskEvidence { layout, ..DiskEvidence::default() };
-            let probe = VolumeProbe { at: 1, empty_since: None };
-            history.observe_probe(&label, probe, evidence, ProbeMoment::BeforeUse);
-            assert_eq!(history.current(&label).unwrap().identity.is_some(), has_disk, "{words}");
+            assert_eq!(probe(&mut history, "=top", 1), has_disk, "{words}");
+        }
+    }
+
+    #[test]
+    fn one_reset_makes_a_mount_of_an_unknown_owner_that_of_the_task() {
+        let reset = "=top+ own=A start";
+        for (first, is_of_task) in [("=top+ start", true), ("=top+ own=fuse+ start", false)] {
+            let mut history = DirectoryHistory::default();
+            let before = observe(&mut history, first);
+            observe(&mut history, "=top+ own=fuse?+");
+            observe(&mut history, "=top+ own=fuse?+");
+            assert!(history.task_mounts.is_empty());
+            let after = observe(&mut history, reset);
+            assert_ne!(after, before);
+            assert_eq!(history.task_mounts.contains("own"), is_of_task, "{first}");
+            // A scan counts any mount at a known path as a disk.
+            assert_eq!(history.paths().contains("own"), !is_of_task, "{first}");
+            assert_eq!(observe(&mut history, reset), after);
         }
     }
 

@@ -17,6 +17,16 @@ pub(super) const SQUASHFS_TYPE: &str = "squashfs";
 /// The options of an overlay that name directories with its files.
 const LAYER_OPTIONS: [&str; 4] = ["lowerdir", "lowerdir+", "datadir+", "upperdir"];
 
+/// What has made a mount in a volume.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum MountOwner {
+    /// A task, for its own run.
+    Task,
+    /// A task serves FUSE, and the kernel does not show whether it is this mount.
+    Unknown,
+    Operator,
+}
+
 /// A mounted file system.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct MountEntry {
@@ -118,21 +128,25 @@ pub(super) fn is_forbidden(path: &Path) -> bool {
     path.symlink_metadata().is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
 }
 
-/// The devices of the FUSE file systems that a process serves. `process` is its directory in `/proc`.
-fn served_devices(process: &Path) -> Vec<String> {
+/// The FUSE devices that the kernel shows for a process; none if that is no FUSE server. `process` is
+/// its directory in `/proc`.
+pub(crate) fn shown_devices(process: &Path) -> Option<Vec<String>> {
     let files = fs::read_dir(process.join("fd")).into_iter().flatten().flatten();
     let mut descriptors = files
         .filter(|file| fs::read_link(file.path()).is_ok_and(|path| path == Path::new("/dev/fuse")))
         .peekable();
-    if descriptors.peek().is_none() {
-        return Vec::new();
-    }
+    descriptors.peek()?;
     let connections = descriptors.filter_map(|file| {
         let facts = fs::read_to_string(process.join("fdinfo").join(file.file_name())).ok()?;
         let number = facts.lines().find_map(|line| line.strip_prefix("fuse_connection:"))?;
         Some(format!("0:{}", number.trim()))
     });
-    let devices = Vec::from_iter(connections);
+    Some(Vec::from_iter(connections))
+}
+
+/// The devices of the FUSE file systems that a process serves.
+fn served_devices(process: &Path) -> Vec<String> {
+    let Some(devices) = shown_devices(process) else { return Vec::new() };
     if devices.is_empty() { Vec::from_iter(only_candidate(process)) } else { devices }
 }
 
@@ -240,6 +254,7 @@ mod tests {
         assert_eq!(served_devices(&process), ["0:44"]);
         write("cmdline", "gocryptfs\0db/disk\0db/own\0");
         assert!(served_devices(&process).is_empty());
+        assert_eq!(shown_devices(&process), Some(Vec::new()));
         write("fdinfo/3", "pos:\t0\nfuse_connection:\t44\n");
         assert_eq!(served_devices(&process), ["0:44"]);
     }

@@ -10,9 +10,9 @@ use std::path::{Path, PathBuf};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::history::DirectoryHistory;
-use super::mounts::MountEntry;
-use super::probe::{DiskEvidence, ProbeMoment, VolumeProbe};
-use super::scan::{file_time, global_key, has_entry_before, scan};
+use super::mounts::{MountEntry, MountOwner};
+use super::probe::VolumeProbe;
+use super::scan::{global_key, has_entry_before, scan};
 use crate::agent::locks::{self, LockKey};
 use crate::env::Offload;
 use crate::env::disk::{replace, sync_directory};
@@ -90,8 +90,7 @@ impl DirectoryRecords {
     }
 
     /// Gives a listed volume the identity of its directory, or the last one if that is out of reach.
-    /// Only with `may_record` does a volume get its first record. `is_of_task` says whether a task
-    /// is known to have made a mount for its own run; it may block.
+    /// Only with `may_record` does a volume get its first record. `owner_of` may block.
     ///
     /// # Errors
     /// Its record can't be read, so that an emptied directory could pass for the data.
@@ -100,7 +99,7 @@ impl DirectoryRecords {
         volume: &mut EngineVolume,
         directory: PathBuf,
         may_record: bool,
-        is_of_task: impl Fn(&MountEntry) -> bool + Send + 'static,
+        owner_of: impl Fn(&MountEntry) -> MountOwner + Send + 'static,
     ) -> io::Result<()> {
         let id = VolumeId { name: volume.name.clone(), is_process: volume.process };
         let label = VolumeIdentity(volume.identity.clone());
@@ -110,7 +109,8 @@ impl DirectoryRecords {
         let observe = move |history: &mut DirectoryHistory| {
             if !is_staged
                 && (may_record || !history.is_empty())
-                && let Ok(found) = scan(&directory, &history.paths(), is_of_task)
+                && let Ok(found) =
+                    scan(&directory, &history.paths(), &history.task_mounts, owner_of)
             {
                 if let Ok(store) = global_key(directory.ancestors().nth(2).unwrap_or(&directory)) {
                     history.observe_store(store);
@@ -172,16 +172,8 @@ impl DirectoryRecords {
         volume: &VolumeId,
         listed: VolumeIdentity,
         probe: VolumeProbe,
-        evidence: DiskEvidence,
-        moment: ProbeMoment,
     ) {
-        self.update(volume, move |history| history.observe_probe(&listed, probe, evidence, moment))
-            .await;
-    }
-
-    /// Records whether a probe has failed to read the mounts of a volume.
-    pub(crate) async fn set_unread_mounts(&self, volume: &VolumeId, are_unread: bool) {
-        self.update(volume, move |history| history.has_unread_mounts = are_unread).await;
+        self.update(volume, move |history| history.observe_probe(&listed, probe)).await;
     }
 
     /// Whether a task has had a subpath of the volume with this label.
@@ -216,13 +208,14 @@ impl DirectoryRecords {
         self.update(volume, record).await;
     }
 
-    /// Records whether a task can write to a volume that was just listed. Returns whether a probe
-    /// should record the times of its files.
-    pub(crate) async fn set_in_use(&self, volume: &VolumeId, is_in_use: bool) -> bool {
-        let now = file_time().as_secs();
-        let before = self.history(volume).await;
+    /// Records that a task is about to start on a volume that was just checked.
+    pub(crate) async fn accept_task_mounts(&self, volume: &VolumeId) {
+        self.update(volume, DirectoryHistory::accept_task_mounts).await;
+    }
+
+    /// Records whether a task can write to a volume that was just listed.
+    pub(crate) async fn set_in_use(&self, volume: &VolumeId, is_in_use: bool) {
         self.update(volume, move |history| history.set_in_use(is_in_use)).await;
-        before.is_ok_and(|history| history.needs_file_times(is_in_use, now))
     }
 
     /// Records that the agent itself has put another directory in place, which may be empty.
@@ -268,7 +261,7 @@ mod tests {
             EngineVolume { name: "db".into(), identity: LABEL.into(), ..EngineVolume::default() };
         let records = DirectoryRecords::new(dir, Offload::Inline);
         records
-            .identify(&mut volume, dir.join("db/_data"), may_record, |_| false)
+            .identify(&mut volume, dir.join("db/_data"), may_record, |_| MountOwner::Operator)
             .await
             .map(|()| volume)
     }
@@ -358,7 +351,7 @@ mod tests {
 
         let records = DirectoryRecords::new(dir, Offload::Inline);
         volume.staged.push(crate::rpc::v1::StagedCopy::default());
-        records.identify(&mut volume, data, true, |_| false).await.unwrap();
+        records.identify(&mut volume, data, true, |_| MountOwner::Operator).await.unwrap();
         assert_eq!(volume.identity, LABEL);
         records.accept_replacement(&VolumeId { name: "db".into(), is_process: false }).await;
         assert_eq!(listed(dir, true).await.unwrap().identity, LABEL);

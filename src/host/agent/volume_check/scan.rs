@@ -11,7 +11,9 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 
-use super::mounts::{FUSE_TYPE, MountEntry, OVERLAY_TYPE, SQUASHFS_TYPE, is_forbidden, mounts_in};
+use super::mounts::{
+    FUSE_TYPE, MountEntry, MountOwner, OVERLAY_TYPE, SQUASHFS_TYPE, is_forbidden, mounts_in,
+};
 
 /// The relative path of a volume's own directory.
 pub(super) const TOP: &str = "";
@@ -25,7 +27,7 @@ const MEMORY_TYPE: &str = "tmpfs";
 /// The key of a disk that only its own user can read.
 const FORBIDDEN_KEY: &str = "forbidden";
 /// What `fsck` has recovered does not show that a disk is the one with the data.
-pub(crate) const RECOVERED_FILES: &str = "lost+found";
+const RECOVERED_FILES: &str = "lost+found";
 
 /// A volume's own directory, or one in it where a disk is or was mounted.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,6 +44,9 @@ pub(super) struct DirectoryFacts {
     /// It is mounted for this volume alone, and not in memory.
     #[serde(default)]
     pub(super) is_disk: bool,
+    /// It is a FUSE mount that counts as a disk, although a task may serve it.
+    #[serde(default)]
+    pub(super) may_be_of_task: bool,
 }
 
 impl DirectoryFacts {
@@ -121,7 +126,7 @@ pub(super) fn has_entry_before(directory: &Path, time: Duration) -> io::Result<b
 
 /// Whether the agent can scan a volume's directory.
 pub(crate) fn is_reachable(path: &Path) -> bool {
-    scan(path, &BTreeSet::new(), |_| true).is_ok()
+    scan(path, &BTreeSet::new(), &BTreeSet::new(), |_| MountOwner::Task).is_ok()
 }
 
 /// Like [`directory_key`], but also among file systems: the top directories of two new ones can have
@@ -134,14 +139,15 @@ pub(super) fn global_key(path: &Path) -> io::Result<String> {
 }
 
 /// The volume's own directory, the disks in it, and those of the `known` directories that exist.
-/// `is_of_task` says whether a task is known to have made a mount for its own run.
+/// At the paths of `task_mounts`, a mount of an unknown owner is a task's.
 ///
 /// # Errors
 /// The agent can't reach them, as in a container or without root.
 pub(super) fn scan(
     path: &Path,
     known: &BTreeSet<String>,
-    is_of_task: impl Fn(&MountEntry) -> bool,
+    task_mounts: &BTreeSet<String>,
+    owner_of: impl Fn(&MountEntry) -> MountOwner,
 ) -> io::Result<DirectoryMap> {
     let top = match path.canonicalize() {
         // The disk that is missing may be that of the parent, or the target of a link.
@@ -155,22 +161,30 @@ pub(super) fn scan(
     };
     let mut roots = BTreeSet::from([TOP.to_owned()]);
     let mut in_memory = BTreeSet::new();
+    let mut doubtful = BTreeSet::new();
     let mounts = mounts_in(Path::new("/"))?;
-    // The second question covers a task that has started, and mounted it again, since the first.
-    let is_of_operator =
-        |mount: &MountEntry| !is_of_task(mount) && mount.is_working() && !is_of_task(mount);
     for mount in &mounts {
         let MountEntry { point, kind, .. } = mount;
         let Some(relative) = point.strip_prefix(&top).ok().and_then(Path::to_str) else { continue };
+        let is_of_task = || match owner_of(mount) {
+            MountOwner::Task => true,
+            MountOwner::Unknown => task_mounts.contains(relative),
+            MountOwner::Operator => false,
+        };
+        // The second question covers a task that has started, and mounted it again, since the first.
+        let is_of_operator = || !is_of_task() && mount.is_working() && !is_of_task();
         let is_disk = if AMBIGUOUS_TYPES.contains(&kind.as_str()) {
             // The data of such an overlay is in the volume, also if a crashed task has left it.
             let is_inside = mount.is_overlay() && mount.is_stored_in(std::slice::from_ref(&top));
-            !is_inside && (known.contains(relative) || is_of_operator(mount))
+            !is_inside && (known.contains(relative) || is_of_operator())
         } else {
             !KERNEL_TYPES.contains(&kind.as_str())
         };
         if is_disk {
             roots.insert(relative.to_owned());
+            if relative != TOP && mount.is_fuse() && owner_of(mount) != MountOwner::Operator {
+                doubtful.insert(relative.to_owned());
+            }
         }
         if kind.as_str() == MEMORY_TYPE && relative != TOP {
             in_memory.insert(relative.to_owned());
@@ -188,10 +202,17 @@ pub(super) fn scan(
         let point = mount_point(&path);
         let mount_depth = point.map_or(0, |point| point.components().count());
         let is_root = roots.contains(relative);
+        let may_be_of_task = doubtful.contains(relative);
         if relative != TOP && is_root && is_forbidden(&path) {
             let key = FORBIDDEN_KEY.to_owned();
-            let facts =
-                DirectoryFacts { key, is_root, has_files: true, mount_depth, is_disk: true };
+            let facts = DirectoryFacts {
+                key,
+                is_root,
+                has_files: true,
+                mount_depth,
+                is_disk: true,
+                may_be_of_task,
+            };
             found.insert(relative.clone(), facts);
             continue;
         }
@@ -213,6 +234,7 @@ pub(super) fn scan(
             is_disk: is_root
                 && !is_in_memory
                 && store.as_ref().is_some_and(|store| mount_point(store) != point),
+            may_be_of_task,
         };
         found.insert(relative.clone(), facts);
     }

@@ -10,6 +10,7 @@ use futures::future::{BoxFuture, Shared};
 use serde_json::Value;
 use tokio::sync::Mutex;
 
+use super::mount_table::PROBE_PREFIX;
 use super::store::{kept_creation_time, staged_of};
 use crate::agent::docker::anonymous::{LABEL_REPLICA, LABEL_TARGET, is_generated};
 use crate::agent::docker::client::Client as Engine;
@@ -17,7 +18,7 @@ use crate::agent::docker::engine::{Docker, LABEL_CLUSTER, LABEL_JOB, LABEL_NODE}
 use crate::agent::docker::owners::{LABEL_CREATOR, LABEL_IDENTITY, LABEL_PROJECT};
 use crate::agent::launch_spec::TaskOwner;
 use crate::agent::runtime::RuntimeError;
-use crate::agent::volume_check::DirectoryRecords;
+use crate::agent::volume_check::{DirectoryRecords, MountOwner};
 use crate::env::Offload;
 use crate::limits::NODE_VOLUMES_MAX;
 use crate::model::volume::VolumeIdentity;
@@ -106,7 +107,12 @@ async fn mounted_names(
     let mut mounted = BTreeSet::new();
     for some in volumes.chunks(NAMES_PER_FILTER) {
         let names = some.iter().map(|volume| volume.name.clone()).collect();
-        let running = engine.list_whole_rows(false, false, &[("volume".to_owned(), names)]).await?;
+        let mut running =
+            engine.list_whole_rows(false, false, &[("volume".to_owned(), names)]).await?;
+        running.retain(|row| {
+            let name = row["Names"][0].as_str().unwrap_or_default();
+            !name.trim_start_matches('/').starts_with(PROBE_PREFIX)
+        });
         let mounts = running.iter().flat_map(|container| items(&container["Mounts"]));
         mounted.extend(mounts.filter_map(|mount| mount["Name"].as_str()).map(str::to_owned));
     }
@@ -183,7 +189,7 @@ impl Docker {
         // Volumes of other programs need no record. Those of early releases have no labels.
         let may_record = is_requested || volume.cluster_id != 0 || volume.mounted;
         // What a container mounts does not reach the host.
-        let identify = records.identify(volume, directory, may_record, |_| false);
+        let identify = records.identify(volume, directory, may_record, |_| MountOwner::Operator);
         let identified = if is_requested {
             Ok(identify.await)
         } else {

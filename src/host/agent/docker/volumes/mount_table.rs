@@ -1,14 +1,17 @@
 //! Reads the mounts of the engine's host, for an agent that can't reach the engine's directory.
 //!
-//! The engine's API shows no mounts, so a container prints its own table. No image is known to
-//! exist, so it runs the host's shell from a read-only mount, without a network.
+//! The engine's API shows no mounts, so a container without a network prints its own table. It runs
+//! the host's shell from a read-only mount. Where the engine refuses that, or the host has no shell,
+//! a task's image can still show which directories a volume consists of.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use bollard::models::{ContainerCreateBody, HostConfig, HostConfigLogConfig, Mount, MountType};
+use bollard::models::{
+    ContainerCreateBody, HostConfig, HostConfigLogConfig, Mount, MountType, MountVolumeOptions,
+};
 use bollard::query_parameters::{CreateContainerOptionsBuilder, LogsOptionsBuilder};
 use futures::StreamExt as _;
 use http::Method;
@@ -16,11 +19,15 @@ use http::Method;
 use crate::agent::docker::client::Client as Engine;
 use crate::agent::docker::create::start_existing;
 use crate::agent::docker::engine::error;
+use crate::agent::docker::temporary::{CleanupActions, TemporaryContainer};
+use crate::agent::launch_spec::TaskOwner;
 use crate::agent::runtime::RuntimeError;
-use crate::agent::volume_check::{DiskLayout, KERNEL_TYPES};
+use crate::agent::volume_check::{DiskLayout, KERNEL_TYPES, UNKNOWN_WORD, VolumeProbe};
 
-/// The label of these containers, and the start of their names.
+/// The label of the containers with the host's shell, and the start of their names.
 const LABEL: &str = "orch-mount-table";
+/// The start of the names of those with a task's image.
+pub(super) const PROBE_PREFIX: &str = "orch-volume-probe";
 /// Where the container has the host's root, and the directory in question.
 const HOST: &str = "/host";
 const TARGET: &str = "/volume";
@@ -28,9 +35,16 @@ const TARGET: &str = "/volume";
 const LINKS: [&str; 5] = ["bin", "sbin", "lib", "lib64", "usr"];
 /// The last line of a complete output.
 const END: &str = "end";
-/// Prints the inode and creation time of each mount point, which distinguish two disks.
-const PRINT_KEYS: &str =
-    "stat -c '%n %i-%W' $(cut -d ' ' -f 5 /proc/self/mountinfo | grep ^/volume)";
+/// Prints the inode, creation time and file system ID of each mount point, which distinguish two
+/// disks, and `files` if the volume has any.
+const PRINT_FACTS: &str = "set -- $(cut -d ' ' -f 5 /proc/self/mountinfo | grep ^/volume); \
+    stat -c '%n %i %W' $@; stat -f -c '%n %i' $@; \
+    find /volume -path /volume/lost+found -prune -o -type f -print -o -type l -print \
+    | grep -q . && echo files";
+/// The types of file systems as which a runtime with its own kernel shows any directory.
+const SANDBOX_TYPES: [&str; 2] = ["9p", "virtiofs"];
+/// A task's image may print anything. Internal.
+const OUTPUT_BYTES_MAX: usize = 64 << 20;
 const RUN_TIMEOUT: Duration = Duration::from_secs(30);
 /// An older container is that of an agent which was killed.
 const ABANDONED_SECONDS: u64 = 600;
@@ -58,6 +72,13 @@ fn rows(output: &str) -> impl Iterator<Item = MountRow<'_>> {
     })
 }
 
+/// A word of `stat`, unless it is unknown or may change at a reboot, as does the ID of a file system
+/// that is only its device number.
+fn lasting_word(word: &str) -> &str {
+    let is_number = word != "0" && word.bytes().all(|byte| byte.is_ascii_hexdigit());
+    if is_number && !word.ends_with("00000000") { word } else { UNKNOWN_WORD }
+}
+
 fn parse_layout(output: &str, path: &str) -> DiskLayout {
     let path = PathBuf::from(format!("{HOST}{path}"));
     let mut keys = BTreeMap::new();
@@ -79,17 +100,72 @@ fn parse_layout(output: &str, path: &str) -> DiskLayout {
             continue;
         }
         let prefix = format!("{} ", row.point.display());
-        let inode = output.lines().find_map(|line| line.strip_prefix(prefix.as_str()));
-        // The key has no device number, since that can change at a reboot.
-        let key = format!("{} {}", row.root, inode.unwrap_or_default());
-        keys.insert(relative.display().to_string(), key);
+        // A subdirectory in memory, as for temporary files, is new after each reboot.
+        let is_in_memory = row.kind == "tmpfs" && !relative.as_os_str().is_empty();
+        let mut key = vec![row.root];
+        if !is_in_memory {
+            let facts = output.lines().filter_map(|line| line.strip_prefix(prefix.as_str()));
+            key.extend(facts.flat_map(|line| line.split(' ')).map(lasting_word));
+        }
+        keys.insert(relative.display().to_string(), key.join(" "));
     }
     DiskLayout { keys, depth }
 }
 
-/// The disks that a directory of the engine's host consists of.
-pub(super) async fn read_layout(engine: &Engine, path: &str) -> Result<DiskLayout, RuntimeError> {
-    Ok(parse_layout(&read(engine, path, PRINT_KEYS).await?, path))
+fn parse_probe(output: &str, path: &str, image: Option<String>) -> VolumeProbe {
+    let has_files = output.lines().any(|line| line == "files");
+    VolumeProbe { layout: parse_layout(output, path), has_files, image }
+}
+
+fn no_mounts() -> RuntimeError {
+    RuntimeError::Failed("a container can't print the host's mounts".to_owned())
+}
+
+/// Probes a directory of the engine's host.
+pub(super) async fn probe_with_host_shell(
+    engine: &Engine,
+    path: &str,
+) -> Result<VolumeProbe, RuntimeError> {
+    Ok(parse_probe(&read(engine, path, PRINT_FACTS).await?, path, None))
+}
+
+/// Probes a volume with the shell of an image, which has no privileges. `image` is its ID, or a
+/// container that has it.
+pub(super) async fn probe_with_image(
+    engine: &Engine,
+    owner: &TaskOwner,
+    volume: &str,
+    image: String,
+) -> Result<VolumeProbe, RuntimeError> {
+    let found = engine.get::<serde_json::Value>(&format!("/containers/{image}/json")).await;
+    let image = found.unwrap_or_default()["Image"].as_str().map_or(image, str::to_owned);
+    let options = MountVolumeOptions { no_copy: Some(true), ..MountVolumeOptions::default() };
+    let mount =
+        Mount { volume_options: Some(options), ..read_only(MountType::VOLUME, volume, TARGET) };
+    let host = HostConfig {
+        mounts: Some(vec![mount]),
+        security_opt: Some(vec!["no-new-privileges".to_owned()]),
+        memory: engine.limits("memory").then_some(64 << 20),
+        pids_limit: Some(32),
+        ..HostConfig::default()
+    };
+    let body = ContainerCreateBody {
+        user: Some("65534".to_owned()),
+        ..container_body(&image, PRINT_FACTS, host)
+    };
+    let name = format!("{PROBE_PREFIX}-{:016x}", crate::clock::random());
+    let container = TemporaryContainer::new(name, CleanupActions::default());
+    container.create(engine, owner, body).await?;
+    let output = output_of(engine, &container.name).await;
+    // Otherwise the next listing removes it.
+    let _ = container.remove(engine).await;
+    let output = output?;
+    if !rows(&output)
+        .any(|row| row.point == Path::new(TARGET) && !SANDBOX_TYPES.contains(&row.kind))
+    {
+        return Err(no_mounts());
+    }
+    Ok(parse_probe(&output, "", Some(image)))
 }
 
 /// A mount point at or below a directory of the engine's host.
@@ -109,14 +185,12 @@ pub(super) async fn first_mount_in(
 async fn read(engine: &Engine, path: &str, command: &str) -> Result<String, RuntimeError> {
     remove_abandoned(engine).await;
     let name = format!("{LABEL}-{:016x}", crate::clock::random());
-    let script = format!("cat /proc/self/mountinfo || exit; {command}; echo {END}");
-    let output = tokio::time::timeout(RUN_TIMEOUT, run(engine, &name, path, script)).await;
+    let output = run(engine, &name, path, command).await;
     remove(engine, &name).await;
-    let output = output.map_err(|_| RuntimeError::Failed("timeout".to_owned()))??;
+    let output = output?;
     // A runtime with its own kernel shows none of the host's mounts.
-    let has_host = rows(&output).any(|row| row.point == Path::new(HOST).join("proc"));
-    if !has_host || output.lines().next_back() != Some(END) {
-        return Err(RuntimeError::Failed("a container can't print the host's mounts".to_owned()));
+    if !rows(&output).any(|row| row.point == Path::new(HOST).join("proc")) {
+        return Err(no_mounts());
     }
     Ok(output)
 }
@@ -134,52 +208,80 @@ fn image() -> io::Result<String> {
     String::from_utf8(builder.into_inner()?).map_err(io::Error::other)
 }
 
-async fn run(
-    engine: &Engine,
-    name: &str,
-    path: &str,
-    script: String,
-) -> Result<String, RuntimeError> {
-    let bind = |source: &str, target: &str| Mount {
-        typ: Some(MountType::BIND),
+fn read_only(kind: MountType, source: &str, target: &str) -> Mount {
+    Mount {
+        typ: Some(kind),
         source: Some(source.to_owned()),
         target: Some(target.to_owned()),
         read_only: Some(true),
         ..Mount::default()
-    };
-    let body = ContainerCreateBody {
-        image: Some(name.to_owned()),
-        cmd: Some(vec!["/bin/sh".to_owned(), "-c".to_owned(), script]),
-        labels: Some([(LABEL.to_owned(), String::new())].into()),
+    }
+}
+
+/// A container that prints its mounts, and then runs a command.
+fn container_body(image: &str, command: &str, host: HostConfig) -> ContainerCreateBody {
+    ContainerCreateBody {
+        image: Some(image.to_owned()),
+        entrypoint: Some(vec!["/bin/sh".to_owned(), "-c".to_owned()]),
+        cmd: Some(vec![format!("cat /proc/self/mountinfo || exit; {command}; echo {END}")]),
+        working_dir: Some("/".to_owned()),
         host_config: Some(HostConfig {
-            mounts: Some(vec![bind("/", HOST), bind(path, TARGET)]),
             network_mode: Some("none".to_owned()),
             readonly_rootfs: Some(true),
             cap_drop: Some(vec!["ALL".to_owned()]),
-            // A mount point may be in a directory of another user.
-            cap_add: Some(vec!["DAC_OVERRIDE".to_owned()]),
-            security_opt: Some(vec!["label=disable".to_owned()]),
             log_config: Some(HostConfigLogConfig {
                 typ: Some("json-file".to_owned()),
                 config: None,
             }),
-            ..HostConfig::default()
+            ..host
         }),
         ..ContainerCreateBody::default()
+    }
+}
+
+async fn run(
+    engine: &Engine,
+    name: &str,
+    path: &str,
+    command: &str,
+) -> Result<String, RuntimeError> {
+    let mounts =
+        vec![read_only(MountType::BIND, "/", HOST), read_only(MountType::BIND, path, TARGET)];
+    let host = HostConfig {
+        mounts: Some(mounts),
+        // A mount point may be in a directory of another user.
+        cap_add: Some(vec!["DAC_OVERRIDE".to_owned()]),
+        security_opt: Some(vec!["label=disable".to_owned()]),
+        ..HostConfig::default()
+    };
+    let body = ContainerCreateBody {
+        labels: Some([(LABEL.to_owned(), String::new())].into()),
+        ..container_body(name, command, host)
     };
     let image = image().map_err(|why| RuntimeError::Failed(why.to_string()))?;
     engine.call(Method::POST, &format!("/images/create?fromSrc=-&repo={name}"), image).await?;
     let options = CreateContainerOptionsBuilder::new().name(name).build();
     engine.create_container(Some(options), body).await.map_err(error)?;
-    start_existing(engine, name, None).await?;
-    engine.call(Method::POST, &format!("/containers/{name}/wait"), String::new()).await?;
-    let options = LogsOptionsBuilder::new().stdout(true).build();
-    let mut stream = std::pin::pin!(engine.logs(name, Some(options)));
-    let mut output = String::new();
-    while let Some(chunk) = stream.next().await {
-        output += &chunk.map_err(error)?.to_string();
-    }
-    Ok(output)
+    output_of(engine, name).await
+}
+
+/// Starts a container, and returns its complete output.
+async fn output_of(engine: &Engine, name: &str) -> Result<String, RuntimeError> {
+    let work = async {
+        start_existing(engine, name, None).await?;
+        engine.call(Method::POST, &format!("/containers/{name}/wait"), String::new()).await?;
+        let options = LogsOptionsBuilder::new().stdout(true).build();
+        let mut stream = std::pin::pin!(engine.logs(name, Some(options)));
+        let mut output = String::new();
+        while output.len() < OUTPUT_BYTES_MAX
+            && let Some(chunk) = stream.next().await
+        {
+            output += &chunk.map_err(error)?.to_string();
+        }
+        if output.lines().next_back() == Some(END) { Ok(output) } else { Err(no_mounts()) }
+    };
+    let output = tokio::time::timeout(RUN_TIMEOUT, work).await;
+    output.map_err(|_| RuntimeError::Failed("timeout".to_owned()))?
 }
 
 /// Removes a container and its image. What stays is removed as abandoned.
@@ -213,7 +315,7 @@ mod tests {
         let bare = parse_layout(
             &format!(
                 "{host}2 0 8:1 /docker/db/_data /volume ro - ext4 /dev/sda1 rw\n\
-             3 1 8:1 / /host/docker/rootfs/1/host ro - ext4 /dev/sda1 rw\n/volume 77-5\n"
+             3 1 8:1 / /host/docker/rootfs/1/host ro - ext4 /dev/sda1 rw\n/volume 77 W\n/volume f3a\n"
             ),
             path,
         );
@@ -224,11 +326,13 @@ mod tests {
              4 3 8:32 / /volume/wal ro - xfs /dev/sdc rw\n\
              5 3 0:44 / /volume/remote ro - fuse.sshfs host: rw\n\
              6 3 0:45 / /volume/proc ro - proc proc rw\n\
-             /volume/remote 1-0\n/volume/wal 128-7\n/volume 128-6\n"
+             7 3 0:46 / /volume/tmp rw - tmpfs none rw\n/volume/tmp 1 8\n\
+             /volume/remote 1 0\n/volume/wal 128 7\n/volume 128 6\n/volume 81000000000\n"
             ),
             path,
         );
-        assert_eq!(Vec::from_iter(mounted.keys.values()), ["/ 128-6", "/ 1-0", "/ 128-7"]);
+        assert_eq!(Vec::from_iter(mounted.keys.values()), ["/ 128 6 ?", "/ 1 ?", "/", "/ 128 7"]);
+        assert_eq!(bare.keys[""], "/docker/db/_data 77 ? f3a");
         assert_eq!([bare.depth, mounted.depth], [2, 5]);
         image().unwrap();
     }

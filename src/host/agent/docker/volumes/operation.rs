@@ -7,7 +7,7 @@ use http::Method;
 use serde_json::Value;
 use tokio::sync::OwnedRwLockWriteGuard;
 
-use super::probe::PROBE_PREFIX;
+use super::mount_table::PROBE_PREFIX;
 use crate::agent::docker::client::Client as Engine;
 use crate::agent::docker::engine::{Docker, LABEL_JOB};
 use crate::agent::docker::temporary::{CleanupActions, TemporaryContainer, name_of};
@@ -151,19 +151,7 @@ impl VolumeOperation {
         source: Option<&str>,
         cleanup: CleanupActions,
     ) -> Result<TemporaryContainer, RuntimeError> {
-        self.mount_as("orch-volume", source, None, cleanup).await
-    }
-
-    /// Like [`Self::mount`], with this start of the container's name. With an `image` that the
-    /// engine has, it imports none.
-    pub(super) async fn mount_as(
-        &self,
-        prefix: &str,
-        source: Option<&str>,
-        image: Option<&str>,
-        cleanup: CleanupActions,
-    ) -> Result<TemporaryContainer, RuntimeError> {
-        let name = format!("{prefix}-{:016x}", self.clock.random());
+        let name = format!("orch-volume-{:016x}", self.clock.random());
         let mount = Mount {
             target: Some(format!("/{DIRECTORY}")),
             source: source.map(str::to_owned),
@@ -175,7 +163,7 @@ impl VolumeOperation {
             ..Mount::default()
         };
         let body = ContainerCreateBody {
-            image: Some(image.unwrap_or(&name).to_owned()),
+            image: Some(name.clone()),
             cmd: Some(vec!["none".to_owned()]),
             host_config: Some(HostConfig {
                 mounts: Some(vec![mount]),
@@ -185,13 +173,10 @@ impl VolumeOperation {
             ..ContainerCreateBody::default()
         };
         let import = format!("/images/create?fromSrc=-&repo={name}");
-        let imported = image.is_none().then(|| name.clone());
-        let container =
-            TemporaryContainer::new(name, CleanupActions { image: imported, ..cleanup });
+        let image = Some(name.clone());
+        let container = TemporaryContainer::new(name, CleanupActions { image, ..cleanup });
         let create = async {
-            if image.is_none() {
-                self.engine().call(Method::POST, &import, "\0".repeat(EMPTY_TAR_BYTES)).await?;
-            }
+            self.engine().call(Method::POST, &import, "\0".repeat(EMPTY_TAR_BYTES)).await?;
             container.create(self.engine(), &self.owner, body).await
         };
         if let Err(error) = create.await {

@@ -15,7 +15,6 @@ use crate::agent::docker::engine::{Docker, LABEL_CLUSTER, LABEL_NODE, error};
 use crate::agent::docker::owners::{LABEL_CREATOR, LABEL_IDENTITY};
 use crate::agent::launch_spec::TaskOwner;
 use crate::agent::runtime::{RuntimeError, RuntimeFuture};
-use crate::agent::volume_check::ProbeMoment;
 use crate::agent::volume_staging::{staged_copies, wait_for_exchange};
 use crate::agent::volume_store::{
     VolumeDirectory, VolumeStore, blocking, check_removable, no_access,
@@ -156,9 +155,9 @@ impl VolumeStore for Docker {
         &'a self,
         owner: &'a TaskOwner,
         name: &'a str,
-        moment: ProbeMoment,
+        image: Option<&'a str>,
     ) -> RuntimeFuture<'a, ()> {
-        Box::pin(self.probe_unreachable(owner, name, moment))
+        Box::pin(self.probe_unreachable(owner, name, image))
     }
 
     fn keep_identity<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, ()> {
