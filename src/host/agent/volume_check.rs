@@ -3,6 +3,7 @@
 //! The runtimes list each volume with an identity, which `records` changes if the directory with the
 //! files is not there, as when its disk is not mounted.
 
+mod disks;
 mod history;
 mod marks;
 mod mounts;
@@ -10,6 +11,7 @@ mod probe;
 mod records;
 mod scan;
 
+pub(crate) use self::disks::{MissingDisks, is_share, missing_disks_in};
 pub(crate) use self::mounts::{MountEntry, MountOwner, mounts_in, sandbox_of, shown_devices};
 pub(crate) use self::probe::{DiskLayout, UNKNOWN_WORD, VolumeProbe};
 pub(crate) use self::records::DirectoryRecords;
@@ -72,7 +74,7 @@ async fn probe_expected(
 
 /// A probe has the engine's default runtime, so it must not run an image that needs a sandbox.
 fn probe_image<'a>(spec: &TaskSpec, image: Option<&'a str>) -> Option<&'a str> {
-    image.filter(|_| spec.options.runtime.is_none())
+    if spec.options.runtime.is_none() { image } else { None }
 }
 
 /// Updates the record of a volume whose directory no listing can scan. It may run `image`, which is
@@ -130,19 +132,19 @@ async fn record_disks(
     container: Option<&str>,
     name: &str,
 ) -> Option<String> {
-    let listed = runtime.volumes(owner, name, false).await.map(drop);
+    if let Err(error) = runtime.volumes(owner, name, false).await {
+        tracing::warn!(volume = name, %error, "can't record the directory of a volume");
+    }
     let probed = probe_volume(runtime, owner, name, probe_image(spec, container)).await;
     let is_disposable = spec.volumes.iter().any(|mount| {
         spec.volume_of(mount, None).is_some_and(|volume| volume.name == name)
             && spec.options.mounts.get(&mount.target).is_some_and(|how| how.disposable)
     });
-    match probed.and(listed).err()? {
-        RuntimeError::VolumeNotReady(_, text) => (!is_disposable).then_some(text),
-        error => {
-            tracing::warn!(volume = name, %error, "can't record the disks of a volume");
-            None
-        }
-    }
+    let error = match probed.err()? {
+        error @ RuntimeError::VolumeNotReady(..) => error,
+        why => unread_mounts(name, &why, None),
+    };
+    (!is_disposable).then(|| error.to_string())
 }
 
 /// Records that a task has started, and so may write files before its volumes are listed again.
@@ -187,14 +189,18 @@ pub(super) async fn check_running(
 }
 
 /// The error for a volume whose mounts can't be read, and the warning for a task that runs on it.
-pub(super) fn unread_mounts(owner: &TaskOwner, name: &str, why: &RuntimeError) -> RuntimeError {
+/// A cause that may pass by itself has no `remedy`.
+pub(super) fn unread_mounts(name: &str, why: &RuntimeError, remedy: Option<&str>) -> RuntimeError {
+    let remedy = remedy.unwrap_or("the agent tries again");
     let text = format!(
-        "{UNREAD_MOUNTS} {name} are mounted, so no task can start on its data: {why}; run the \
-         agent of {} as root with the engine's directory, or with --no-volume-disks if no volume \
-         there has a separate disk",
-        owner.node
+        "{UNREAD_MOUNTS} {name} are mounted, so no task can start on its data: {why}; {remedy}"
     );
     RuntimeError::VolumeNotReady(ReportKind::VolumeMissing, text)
+}
+
+/// Whether a task's error or warnings have the text of [`unread_mounts`].
+pub(super) fn has_unread_mounts(text: &str) -> bool {
+    text.contains(UNREAD_MOUNTS)
 }
 
 /// The error for a volume that must not be created.

@@ -3,7 +3,7 @@
 use std::io::{self, Read as _, Write as _};
 use std::net::Shutdown;
 use std::os::unix::net::{UnixListener, UnixStream};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::thread;
 
@@ -40,8 +40,8 @@ enum RelayFault {
     RemoveVolume(String),
     /// Refuses the images of temporary containers, as an authorization plugin may.
     RefuseImports,
-    /// Also refuses the containers that probe a volume with a task's image.
-    RefuseProbes,
+    /// Also refuses the containers that probe a volume with a task's image, unless this file exists.
+    RefuseProbes(PathBuf),
 }
 
 /// Relays a socket to the engine.
@@ -72,7 +72,9 @@ fn relay(mut agent: UnixStream, fault: &RelayFault) -> io::Result<()> {
         let is_refused = match fault {
             RelayFault::RemoveVolume(_) => false,
             RelayFault::RefuseImports => is_import,
-            RelayFault::RefuseProbes => is_import || text.contains("create?name=orch-volume-probe"),
+            RelayFault::RefuseProbes(permit) => {
+                !permit.exists() && (is_import || text.contains("create?name=orch-volume-probe"))
+            }
         };
         if is_refused {
             agent.write_all(
@@ -434,10 +436,15 @@ fn a_container_waits_if_no_mounts_can_be_read_unless_its_host_has_no_disks() {
     let name = format!("unread{}", std::process::id());
     let _volumes = Volumes(name.clone());
     let mut cluster = quick_server();
-    let data = run_behind_relay(&mut cluster, &name, RelayFault::RefuseProbes);
+    let permit = cluster.path().join("permit");
+    let data = run_behind_relay(&mut cluster, &name, RelayFault::RefuseProbes(permit.clone()));
     let shell = Shell::admin(&cluster);
     shell
         .wait(&format!("orch status db | grep ' healthy .*check that the disks of volume {name}'"));
+    // The check is repeated by itself.
+    std::fs::write(&permit, "").unwrap();
+    shell.wait("orch status db > status && ! grep 'check that the disks' status");
+    std::fs::remove_file(&permit).unwrap();
 
     shell.run("orch stop db --wait; orch restart db --detach").ok();
     shell.wait("orch status db | grep -v ' healthy ' | grep -e --no-volume-disks");

@@ -6,6 +6,7 @@ use super::machine::AllocReconciler;
 use super::task::{ObservedState, Op, Task};
 use crate::agent::launch_spec::TaskKey;
 use crate::agent::runtime::{RuntimeError, TaskCondition, TaskExit};
+use crate::agent::volume_check::has_unread_mounts;
 use crate::model::allocation::{Health, ReportKind, TaskPhase};
 use crate::model::incident::ExitRecord;
 use crate::model::job::JobKind;
@@ -18,6 +19,9 @@ const RESTARTS_COUNTED_MAX: usize = 1000;
 
 /// Delay before the volumes of a task that waits for one are checked again.
 const VOLUME_RETRY_DELAY: Millis = Millis::from_secs(2);
+/// The delay if its mounts can't be read: each attempt gets the task's image and secrets, and runs
+/// containers.
+const PROBE_RETRY_DELAY: Millis = Millis::from_secs(10);
 
 impl AllocReconciler {
     pub(super) fn task_event(&mut self, now: Timestamp, event: Event) {
@@ -178,10 +182,12 @@ impl AllocReconciler {
                 });
             }
             Err(RuntimeError::VolumeNotReady(kind, text)) => {
+                let delay =
+                    if has_unread_mounts(&text) { PROBE_RETRY_DELAY } else { VOLUME_RETRY_DELAY };
                 self.update_task(key, |task, _| {
                     task.state.phase = TaskPhase::Waiting;
                     task.state.set_error(kind, text);
-                    task.next_start = now + VOLUME_RETRY_DELAY;
+                    task.next_start = now + delay;
                 });
             }
             Err(error @ RuntimeError::PortInUse(_)) => self.on_port_in_use(now, key, &error),

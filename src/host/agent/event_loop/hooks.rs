@@ -15,13 +15,14 @@ use super::questions::QuestionRelay;
 use super::refresh::FileRefresh;
 use super::runs::StepWatchdog;
 use super::secrets::SecretRenewal;
+use super::volume_checks::VolumeRecheck;
 use crate::agent::converge::Alloc;
 use crate::agent::launch_spec::TaskKey;
 use crate::agent::runtime::Runtime;
 use crate::model::job::TaskSpec;
 
 const HOOKS: &[&dyn TaskHook] =
-    &[&StepWatchdog, &QuestionRelay, &SecretRenewal, &FileRefresh, &MountWatch];
+    &[&StepWatchdog, &QuestionRelay, &SecretRenewal, &FileRefresh, &MountWatch, &VolumeRecheck];
 
 pub(super) trait TaskHook: Sync {
     /// Unique among the hooks.

@@ -1,10 +1,54 @@
 //! Checks the volumes of containers that this agent has not started: adopted ones, and those of an
-//! earlier agent.
+//! earlier agent. A check that has failed is repeated.
 
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+
+use super::hooks::{RunningTask, TaskHook};
 use super::{Event, EventLoop};
-use crate::agent::converge;
+use crate::agent::converge::{self, Alloc};
 use crate::agent::launch_spec::TaskKey;
-use crate::agent::volume_check::check_running;
+use crate::agent::volume_check::{check_running, has_unread_mounts};
+use crate::model::job::TaskSpec;
+
+const FIRST_RECHECK_DELAY: Duration = Duration::from_secs(3);
+const LAST_RECHECK_DELAY: Duration = Duration::from_secs(600);
+
+/// Checks the volumes of a task again, with backoff, while it has the warning of a failed check.
+pub(super) struct VolumeRecheck;
+
+impl TaskHook for VolumeRecheck {
+    fn name(&self) -> &'static str {
+        "volumes"
+    }
+
+    fn applies_to(&self, alloc: &Alloc, spec: &TaskSpec) -> bool {
+        alloc.tasks.get(&spec.name).is_some_and(|task| has_unread_mounts(task.warning()))
+    }
+
+    fn start(&self, agent: &EventLoop, task: RunningTask<'_>) -> Option<BoxFuture<'static, ()>> {
+        let owner = agent.owner.borrow().clone()?;
+        let events = agent.events.clone();
+        let RunningTask { key, alloc, spec, runtime, handle, .. } = task;
+        let mut warnings = alloc.tasks.get(&spec.name)?.warning().to_owned();
+        let spec = spec.clone();
+        Some(Box::pin(async move {
+            let mut delay = FIRST_RECHECK_DELAY;
+            loop {
+                tokio::time::sleep(delay).await;
+                delay = LAST_RECHECK_DELAY.min(delay * 2);
+                let container = Some(handle.as_str());
+                let text = check_running(&*runtime, &owner, &spec, container, &warnings).await;
+                if text != warnings {
+                    warnings.clone_from(&text);
+                    let warning = converge::Event::Warning { key: key.clone(), text };
+                    let _ = events.send(Event::Reconcile(warning)).await;
+                }
+            }
+        }))
+    }
+}
 
 impl EventLoop {
     pub(super) fn check_running_volumes(&mut self) {

@@ -15,13 +15,9 @@ pub(super) fn owner_of(mount: &MountEntry, tasks: &Path, volume: &Path) -> Mount
     if mount.is_fuse() {
         let servers = mount.servers();
         let processes = processes_with(tasks, volume).unwrap_or_default();
-        if !servers.is_empty() && servers.is_subset(&processes) {
-            return MountOwner::Task;
-        }
-        let has_unknown_server = processes.iter().any(|process| {
+        return fuse_owner(&servers, &processes, |process| {
             shown_devices(Path::new(&format!("/proc/{process}"))).is_some_and(|all| all.is_empty())
         });
-        return if has_unknown_server { MountOwner::Unknown } else { MountOwner::Operator };
     }
     let all = fs::read_dir(tasks).into_iter().flatten().flatten();
     // A relative path may have begun in a sandbox.
@@ -29,6 +25,22 @@ pub(super) fn owner_of(mount: &MountEntry, tasks: &Path, volume: &Path) -> Mount
     let own = sandboxes.chain([tasks.to_owned(), volume.to_owned()]);
     let own = Vec::from_iter(own.filter_map(|path| path.canonicalize().ok()));
     if mount.is_stored_in(&own) { MountOwner::Task } else { MountOwner::Operator }
+}
+
+/// The owner of a FUSE mount, from its known `servers` and the `processes` of the tasks.
+fn fuse_owner(
+    servers: &BTreeSet<i32>,
+    processes: &BTreeSet<i32>,
+    serves_unknown_mount: impl Fn(&i32) -> bool,
+) -> MountOwner {
+    if !servers.is_empty() && servers.is_subset(processes) {
+        return MountOwner::Task;
+    }
+    let has_only_other_servers = !servers.is_empty() && servers.is_disjoint(processes);
+    if !has_only_other_servers && processes.iter().any(serves_unknown_mount) {
+        return MountOwner::Unknown;
+    }
+    MountOwner::Operator
 }
 
 /// The running processes of the tasks that have a volume.
@@ -73,6 +85,17 @@ mod tests {
     use std::process::{Command, Stdio};
 
     use super::*;
+
+    #[test]
+    fn a_fuse_mount_that_only_another_process_serves_is_the_operators() {
+        let processes = BTreeSet::from([1]);
+        let owner =
+            |servers: &[i32]| fuse_owner(&servers.iter().copied().collect(), &processes, |_| true);
+        assert_eq!(owner(&[1]), MountOwner::Task);
+        assert_eq!(owner(&[2]), MountOwner::Operator);
+        assert_eq!(owner(&[]), MountOwner::Unknown);
+        assert_eq!(owner(&[1, 2]), MountOwner::Unknown);
+    }
 
     #[test]
     fn a_task_has_its_volume_only_while_one_of_its_processes_runs() {

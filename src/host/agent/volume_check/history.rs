@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::disks::MissingDisks;
 use super::marks::MarkRecord;
 use super::probe::{DiskLayout, VolumeProbe};
 use super::scan::{DirectoryFacts, DirectoryMap, TOP, file_time};
@@ -18,6 +19,8 @@ use crate::model::volume::VolumeIdentity;
 
 const VERSIONS_KEPT: usize = 16;
 const FORMER_KEYS_KEPT: usize = 16;
+/// The key of a disk that is only known from the host's setup.
+const UNSEEN_KEY: &str = "unseen";
 
 /// The directory that the last task has found at a path.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,6 +69,11 @@ impl DirectoryVersion {
     }
 
     fn record_layout(&mut self, layout: DiskLayout) {
+        // A program that reads less must not erase what distinguishes two disks.
+        let last = self.layouts.last();
+        if last.is_some_and(|last| last.is_same(&layout) && last.detail() > layout.detail()) {
+            return;
+        }
         self.layouts.retain(|known| !known.is_same(&layout));
         self.layouts.push(layout);
         if self.layouts.len() > FORMER_KEYS_KEPT {
@@ -207,10 +215,9 @@ impl DirectoryHistory {
             return Vec::new();
         };
         let known = &self.versions[index].directories;
-        let replaced = current
-            .directories
-            .iter()
-            .filter(|(path, now)| known.get(*path).is_none_or(|last| last.key != now.key));
+        let replaced = current.directories.iter().filter(|(path, now)| {
+            known.get(*path).map_or(path.as_str() != TOP, |last| last.key != now.key)
+        });
         replaced.map(|(path, _)| path.as_str()).collect()
     }
 
@@ -228,6 +235,33 @@ impl DirectoryHistory {
     fn with_data(&self, label: &VolumeIdentity) -> Option<usize> {
         let mut all = self.versions.iter();
         all.rposition(|one| !one.label.differs_from(label) && one.emptied_from.is_none())
+    }
+
+    /// Before the first scan or probe of a volume, records that its data is on the missing disks.
+    pub(super) fn expect_disks(
+        &mut self,
+        label: &VolumeIdentity,
+        missing: impl FnOnce() -> MissingDisks,
+    ) {
+        if self.current(label).is_some() {
+            return;
+        }
+        let mut version = DirectoryVersion::new(label);
+        for (path, mount_depth) in missing() {
+            let facts = DirectoryFacts {
+                key: UNSEEN_KEY.to_owned(),
+                is_root: true,
+                has_files: true,
+                mount_depth,
+                is_disk: true,
+                may_be_of_task: false,
+            };
+            version.directories.insert(path, facts);
+        }
+        if !version.directories.is_empty() {
+            version.record_use();
+            self.push(version);
+        }
     }
 
     /// Records a scan. `has_entry_before` gets the relative path of a directory.
@@ -267,6 +301,7 @@ impl DirectoryHistory {
     pub(super) fn observe_probe(&mut self, listed: &VolumeIdentity, probe: VolumeProbe) {
         self.probe_image = probe.image.clone().or(self.probe_image.take());
         let label = self.label_of(listed);
+        self.expect_disks(&label, || probe.missing_disks.clone());
         let emptied = self.current(&label).filter(|one| one.emptied_from.is_some());
         if emptied
             .and_then(|one| one.layouts.last())
@@ -446,14 +481,17 @@ mod tests {
     }
 
     /// Whether a volume counts as another after a probe. Each word is `PATH=KEY`, with commas between
-    /// the words of the key, or `empty`.
+    /// the words of the key, `empty`, or `fstab` if a disk at depth 4 is missing.
     fn probe(history: &mut DirectoryHistory, words: &str, depth: usize) -> bool {
         let label = VolumeIdentity::assigned("data");
         let pairs = words.split(' ').filter_map(|word| word.split_once('='));
         let keys = pairs.map(|(path, key)| (path.to_owned(), key.replace(',', " "))).collect();
         let layout = DiskLayout { keys, depth };
         let has_files = !words.contains("empty");
-        history.observe_probe(&label, VolumeProbe { layout, has_files, image: None });
+        let missing_disks =
+            words.contains("fstab").then(|| (TOP.to_owned(), 4)).into_iter().collect();
+        history
+            .observe_probe(&label, VolumeProbe { layout, has_files, missing_disks, image: None });
         history.current(&label).unwrap().identity.is_some()
     }
 
@@ -487,6 +525,34 @@ mod tests {
         assert_eq!(replaced(&[disk, ("=/,2,?,other", 0)]), [false, true]);
         // Other programs read more or less of it.
         assert_eq!(replaced(&[disk, ("=/,2,99,id", 5), disk, ("=/", 0)]), [false; 4]);
+    }
+
+    #[test]
+    fn a_probe_that_reads_less_does_not_hide_an_older_disk() {
+        let old = ("=/,2,11", 5);
+        let probes = [old, ("=/,2,22", 5), ("=/,2,?", 0), old];
+        assert_eq!(replaced(&probes), [false, false, false, true]);
+    }
+
+    #[test]
+    fn a_disk_that_is_missing_from_the_first_is_known_from_the_setup_of_the_host() {
+        let label = VolumeIdentity::assigned("data");
+        for (path, below, mounted) in [
+            ("", "=old", "=disk+ stale"),
+            ("", "=old+ stale", "=disk+ stale"),
+            ("pg", "=top+ pg=A", "=top+ pg=disk+ stale"),
+        ] {
+            let mut history = DirectoryHistory::default();
+            history.expect_disks(&label, || MissingDisks::from([(path.to_owned(), 1)]));
+            let other = observe(&mut history, below);
+            assert_ne!(other, label.0, "{below}");
+            assert_eq!(history.replaced_paths(&label), [path]);
+            history.expect_disks(&label, || unreachable!());
+            assert_eq!(observe(&mut history, below), other);
+            assert_eq!(observe(&mut history, mounted), label.0, "{mounted}");
+        }
+        let below = ("=old fstab", 2);
+        assert_eq!(replaced(&[below, below, ("=disk", 5)]), [true, true, false]);
     }
 
     #[test]

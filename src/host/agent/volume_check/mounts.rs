@@ -34,13 +34,15 @@ pub(crate) struct MountEntry {
     /// Its type, up to a dot.
     pub(super) kind: String,
     /// `MAJOR:MINOR`, which all mounts of a file system share.
-    device: String,
+    pub(super) device: String,
+    /// The device or the share that was mounted.
+    pub(super) source: String,
     /// The directory of the file system that it shows.
     root: String,
     options: String,
 }
 
-fn unescape(path: &str) -> PathBuf {
+pub(super) fn unescape(path: &str) -> PathBuf {
     PathBuf::from(path.replace("\\040", " "))
 }
 
@@ -53,7 +55,9 @@ impl MountEntry {
         let root = fields.next()?.to_owned();
         let point = unescape(fields.next()?);
         let kind = system.split([' ', '.']).next()?.to_owned();
-        Some(Self { point, kind, device, root, options: system.rsplit(' ').next()?.to_owned() })
+        let source = system.split(' ').nth(1)?.to_owned();
+        let options = system.rsplit(' ').next()?.to_owned();
+        Some(Self { point, kind, device, source, root, options })
     }
 
     /// Whether it works only while a process serves it.

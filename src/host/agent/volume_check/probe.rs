@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::disks::MissingDisks;
 use super::scan::{DirectoryMap, TOP};
 
 /// Stands for a word of a key that a container could not read.
@@ -15,6 +16,7 @@ pub(crate) struct VolumeProbe {
     pub(crate) layout: DiskLayout,
     /// False also if they can't be read.
     pub(crate) has_files: bool,
+    pub(crate) missing_disks: MissingDisks,
     /// The ID of a task's image, if the container needed one.
     pub(crate) image: Option<String>,
 }
@@ -43,7 +45,13 @@ impl DiskLayout {
             && self.keys.keys().all(|path| self.has_same_directory(other, path))
     }
 
-    /// Whether it lacks a disk that a scan has found.
+    /// Orders the layouts of one directory by how much their programs could read.
+    pub(super) fn detail(&self) -> (bool, usize) {
+        let words = self.keys.values().flat_map(|key| key.split(' '));
+        (self.depth > 0, words.filter(|word| *word != UNKNOWN_WORD).count())
+    }
+
+    /// Whether it lacks a disk that a scan has found, or that the host is set up to mount.
     pub(super) fn lacks_disk_of(&self, scanned: &DirectoryMap) -> bool {
         let mut disks = scanned.iter().filter(|(_, facts)| facts.is_disk);
         disks.any(|(path, facts)| match path.as_str() {

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use xxhash_rust::xxh3::xxh3_128;
 
+use super::disks::missing_disks;
 use super::history::DirectoryHistory;
 use super::mounts::{MountEntry, MountOwner};
 use super::probe::VolumeProbe;
@@ -107,11 +108,11 @@ impl DirectoryRecords {
         // A move may have exchanged the directory, and not yet have recorded that.
         let is_staged = !volume.staged.is_empty();
         let observe = move |history: &mut DirectoryHistory| {
-            if !is_staged
-                && (may_record || !history.is_empty())
-                && let Ok(found) =
-                    scan(&directory, &history.paths(), &history.task_mounts, owner_of)
-            {
+            if is_staged || (!may_record && history.is_empty()) {
+                return;
+            }
+            history.expect_disks(&scanned_label, || missing_disks(&directory));
+            if let Ok(found) = scan(&directory, &history.paths(), &history.task_mounts, owner_of) {
                 if let Ok(store) = global_key(directory.ancestors().nth(2).unwrap_or(&directory)) {
                     history.observe_store(store);
                 }

@@ -11,6 +11,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 
+use super::disks::disk_name;
 use super::mounts::{
     FUSE_TYPE, MountEntry, MountOwner, OVERLAY_TYPE, SQUASHFS_TYPE, is_forbidden, mounts_in,
 };
@@ -23,7 +24,7 @@ const ENTRIES_SEARCHED: usize = 4096;
 pub(crate) const KERNEL_TYPES: [&str; 4] = ["proc", "sysfs", "devtmpfs", "devpts"];
 /// The types of file systems that an operator mounts as disks, and programs for their own run.
 const AMBIGUOUS_TYPES: [&str; 3] = [OVERLAY_TYPE, FUSE_TYPE, SQUASHFS_TYPE];
-const MEMORY_TYPE: &str = "tmpfs";
+pub(super) const MEMORY_TYPE: &str = "tmpfs";
 /// The key of a disk that only its own user can read.
 const FORBIDDEN_KEY: &str = "forbidden";
 /// What `fsck` has recovered does not show that a disk is the one with the data.
@@ -225,15 +226,25 @@ pub(super) fn scan(
         }
         // A subdirectory in memory, as for temporary files, is new and empty after each reboot.
         let is_in_memory = in_memory.contains(relative);
+        let is_disk = is_root
+            && !is_in_memory
+            && store.as_ref().is_some_and(|store| mount_point(store) != point);
+        let mut key = if is_in_memory { MEMORY_TYPE.to_owned() } else { global_key(&path)? };
+        // Without a file system ID and a creation time, the tops of two disks have the same key.
+        if is_disk
+            && key.starts_with("0-")
+            && key.ends_with("-0")
+            && let Some(mount) = mounts.iter().rfind(|mount| Some(&mount.point) == point)
+        {
+            key += &disk_name(mount).unwrap_or_default();
+        }
         let facts = DirectoryFacts {
-            key: if is_in_memory { MEMORY_TYPE.to_owned() } else { global_key(&path)? },
+            key,
             is_root,
             // A directory that can't be read is not known to be empty.
             has_files: has_files(&path, &[RECOVERED_FILES.into()]).unwrap_or(true),
             mount_depth,
-            is_disk: is_root
-                && !is_in_memory
-                && store.as_ref().is_some_and(|store| mount_point(store) != point),
+            is_disk,
             may_be_of_task,
         };
         found.insert(relative.clone(), facts);

@@ -22,7 +22,10 @@ use crate::agent::docker::engine::error;
 use crate::agent::docker::temporary::{CleanupActions, TemporaryContainer};
 use crate::agent::launch_spec::TaskOwner;
 use crate::agent::runtime::RuntimeError;
-use crate::agent::volume_check::{DiskLayout, KERNEL_TYPES, UNKNOWN_WORD, VolumeProbe};
+use crate::agent::volume_check::{
+    DiskLayout, KERNEL_TYPES, MissingDisks, UNKNOWN_WORD, VolumeProbe, is_share, missing_disks_in,
+};
+use crate::model::allocation::ReportKind;
 
 /// The label of the containers with the host's shell, and the start of their names.
 const LABEL: &str = "orch-mount-table";
@@ -41,6 +44,12 @@ const PRINT_FACTS: &str = "set -- $(cut -d ' ' -f 5 /proc/self/mountinfo | grep 
     stat -c '%n %i %W' $@; stat -f -c '%n %i' $@; \
     find /volume -path /volume/lost+found -prune -o -type f -print -o -type l -print \
     | grep -q . && echo files";
+/// Prints the UUIDs of the host's devices, and which disks it is set up to mount, without the
+/// options that may have passwords.
+const PRINT_HOST_DISKS: &str = "stat -L -c 'uuid %t:%T %n' /host/dev/disk/by-uuid/*; \
+    grep -h ^Where= /host/etc/systemd/system/*.mount; \
+    grep -v '^[[:space:]]*#' /host/etc/fstab \
+    | while read -r x point kind x; do printf 'fstab %s %s\\n' \"$point\" \"$kind\"; done";
 /// The types of file systems as which a runtime with its own kernel shows any directory.
 const SANDBOX_TYPES: [&str; 2] = ["9p", "virtiofs"];
 /// A task's image may print anything. Internal.
@@ -57,6 +66,7 @@ struct MountRow<'a> {
     point: &'a Path,
     /// The type of its file system, up to a dot.
     kind: &'a str,
+    source: &'a str,
 }
 
 fn rows(output: &str) -> impl Iterator<Item = MountRow<'_>> {
@@ -68,6 +78,7 @@ fn rows(output: &str) -> impl Iterator<Item = MountRow<'_>> {
             root: fields.next()?,
             point: Path::new(fields.next()?),
             kind: system.split([' ', '.']).next()?,
+            source: system.split(' ').nth(1)?,
         })
     })
 }
@@ -77,6 +88,16 @@ fn rows(output: &str) -> impl Iterator<Item = MountRow<'_>> {
 fn lasting_word(word: &str) -> &str {
     let is_number = word != "0" && word.bytes().all(|byte| byte.is_ascii_hexdigit());
     if is_number && !word.ends_with("00000000") { word } else { UNKNOWN_WORD }
+}
+
+/// The share or the UUID of a mounted file system.
+fn disk_name<'a>(output: &'a str, row: &MountRow<'a>) -> Option<&'a str> {
+    if is_share(row.source) {
+        return Some(row.source);
+    }
+    let (major, minor) = row.device.split_once(':')?;
+    let prefix = format!("uuid {:x}:{:x} ", major.parse::<u32>().ok()?, minor.parse::<u32>().ok()?);
+    output.lines().find_map(|line| line.strip_prefix(prefix.as_str()))?.rsplit('/').next()
 }
 
 fn parse_layout(output: &str, path: &str) -> DiskLayout {
@@ -104,6 +125,7 @@ fn parse_layout(output: &str, path: &str) -> DiskLayout {
         let is_in_memory = row.kind == "tmpfs" && !relative.as_os_str().is_empty();
         let mut key = vec![row.root];
         if !is_in_memory {
+            key.push(disk_name(output, &row).unwrap_or(UNKNOWN_WORD));
             let facts = output.lines().filter_map(|line| line.strip_prefix(prefix.as_str()));
             key.extend(facts.flat_map(|line| line.split(' ')).map(lasting_word));
         }
@@ -112,9 +134,18 @@ fn parse_layout(output: &str, path: &str) -> DiskLayout {
     DiskLayout { keys, depth }
 }
 
+fn parse_missing_disks(output: &str, path: &str) -> MissingDisks {
+    missing_disks_in(output, Path::new(path), |point| {
+        let point = format!("{HOST}{}", point.display()).replace(' ', "\\040");
+        rows(output).any(|row| row.point == Path::new(&point))
+    })
+}
+
 fn parse_probe(output: &str, path: &str, image: Option<String>) -> VolumeProbe {
     let has_files = output.lines().any(|line| line == "files");
-    VolumeProbe { layout: parse_layout(output, path), has_files, image }
+    let missing_disks =
+        if image.is_none() { parse_missing_disks(output, path) } else { MissingDisks::new() };
+    VolumeProbe { layout: parse_layout(output, path), has_files, missing_disks, image }
 }
 
 fn no_mounts() -> RuntimeError {
@@ -126,7 +157,8 @@ pub(super) async fn probe_with_host_shell(
     engine: &Engine,
     path: &str,
 ) -> Result<VolumeProbe, RuntimeError> {
-    Ok(parse_probe(&read(engine, path, PRINT_FACTS).await?, path, None))
+    let output = read(engine, path, &format!("{PRINT_FACTS}; {PRINT_HOST_DISKS}")).await?;
+    Ok(parse_probe(&output, path, None))
 }
 
 /// Probes a volume with the shell of an image, which has no privileges. `image` is its ID, or a
@@ -265,7 +297,7 @@ async fn run(
     output_of(engine, name).await
 }
 
-/// Starts a container, and returns its complete output.
+/// Starts a container, and returns its complete output. Only a timeout is `VolumeNotReady`.
 async fn output_of(engine: &Engine, name: &str) -> Result<String, RuntimeError> {
     let work = async {
         start_existing(engine, name, None).await?;
@@ -281,7 +313,9 @@ async fn output_of(engine: &Engine, name: &str) -> Result<String, RuntimeError> 
         if output.lines().next_back() == Some(END) { Ok(output) } else { Err(no_mounts()) }
     };
     let output = tokio::time::timeout(RUN_TIMEOUT, work).await;
-    output.map_err(|_| RuntimeError::Failed("timeout".to_owned()))?
+    output.map_err(|_| {
+        RuntimeError::VolumeNotReady(ReportKind::VolumeMissing, "timeout".to_owned())
+    })?
 }
 
 /// Removes a container and its image. What stays is removed as abandoned.
@@ -327,13 +361,23 @@ mod tests {
              5 3 0:44 / /volume/remote ro - fuse.sshfs host: rw\n\
              6 3 0:45 / /volume/proc ro - proc proc rw\n\
              7 3 0:46 / /volume/tmp rw - tmpfs none rw\n/volume/tmp 1 8\n\
-             /volume/remote 1 0\n/volume/wal 128 7\n/volume 128 6\n/volume 81000000000\n"
+             /volume/remote 1 0\n/volume/wal 128 7\n/volume 128 6\n/volume 81000000000\n\
+             uuid 8:10 /host/dev/disk/by-uuid/b-16\n"
             ),
             path,
         );
-        assert_eq!(Vec::from_iter(mounted.keys.values()), ["/ 128 6 ?", "/ 1 ?", "/", "/ 128 7"]);
-        assert_eq!(bare.keys[""], "/docker/db/_data 77 ? f3a");
+        let keys = ["/ b-16 128 6 ?", "/ host: 1 ?", "/", "/ ? 128 7"];
+        assert_eq!(Vec::from_iter(mounted.keys.values()), keys);
+        assert_eq!(bare.keys[""], "/docker/db/_data ? 77 ? f3a");
         assert_eq!([bare.depth, mounted.depth], [2, 5]);
         image().unwrap();
+    }
+
+    #[test]
+    fn a_probe_shows_the_disks_that_the_host_has_not_mounted() {
+        let output = "2 1 8:16 / /host/db/a\\040b ro - xfs /dev/sdb rw\n/volume 128 6\n\
+            fstab /db/a\\040b xfs\nfstab /db xfs\nWhere=/db/wal\n";
+        let missing = parse_probe(output, "/db", None).missing_disks;
+        assert_eq!(Vec::from_iter(missing.keys()), ["", "wal"]);
     }
 }

@@ -57,7 +57,11 @@ impl Docker {
         let history = history.map_err(|why| RuntimeError::Failed(why.to_string()))?;
         let mut probed = probe_with_host_shell(&self.engine, directory).await;
         for image in [image, history.probe_image].into_iter().flatten() {
-            if matches!(probed, Ok(_) | Err(RuntimeError::Unavailable(_))) {
+            // After a timeout, the lesser evidence of an image could make a copy count as replaced.
+            if matches!(
+                probed,
+                Ok(_) | Err(RuntimeError::Unavailable(_) | RuntimeError::VolumeNotReady(..))
+            ) {
                 break;
             }
             probed = probe_with_image(&self.engine, owner, name, image).await;
@@ -65,18 +69,32 @@ impl Docker {
         match probed {
             Ok(probe) => records.record_probe(&id, VolumeIdentity(listed.identity), probe).await,
             Err(why @ RuntimeError::Unavailable(_)) => return Err(why),
-            Err(why) => {
-                if self.may_have_volume_disks().await? {
-                    return Err(unread_mounts(owner, name, &why));
-                }
-            }
+            Err(why) => return self.check_without_mounts(owner, name, &why).await,
         }
         Ok(())
     }
 
-    async fn may_have_volume_disks(&self) -> Result<bool, RuntimeError> {
+    /// Refuses a volume whose mounts can't be read, unless it can have no disk.
+    async fn check_without_mounts(
+        &self,
+        owner: &TaskOwner,
+        name: &str,
+        why: &RuntimeError,
+    ) -> Result<(), RuntimeError> {
         let info: Value = self.engine.get("/info").await?;
         // Its virtual machine has all volumes and their labels on one disk.
-        Ok(!self.settings.no_volume_disks && info["OperatingSystem"] != "Docker Desktop")
+        if self.settings.no_volume_disks || info["OperatingSystem"] == "Docker Desktop" {
+            return Ok(());
+        }
+        if matches!(why, RuntimeError::VolumeNotReady(..)) {
+            return Err(unread_mounts(name, why, None));
+        }
+        let root = info["DockerRootDir"].as_str().unwrap_or("/var/lib/docker");
+        let remedy = format!(
+            "run the agent of {} as root, in a container with -v {root}:{root}:rslave; or run it \
+             with --no-volume-disks if no volume there has a separate disk",
+            owner.node
+        );
+        Err(unread_mounts(name, why, Some(&remedy)))
     }
 }
