@@ -34,6 +34,7 @@ mod scale;
 mod secrets;
 mod previews;
 mod shares;
+mod source_model;
 mod sources;
 mod time;
 mod time_gaps;
