@@ -23,6 +23,8 @@ use crate::limits::{
 /// The key of the metadata that marks a topic which was created without a size, and has that of
 /// format 3 instead.
 pub const UNLIMITED: &str = "_nats.unlimited";
+/// The key of the metadata that has the subject to which a JetStream consumer pushes.
+pub const DELIVER_SUBJECT: &str = "_nats.deliver_subject";
 
 /// Why an operation on a topic has failed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
@@ -49,7 +51,7 @@ pub enum TopicErrorKind {
     FullMessages,
     /// The project's quota or the cluster's limit is reached.
     Quota,
-    /// The topic's last sequence number is this one, not the expected one.
+    /// The last sequence number of the topic or subject is this one, not the expected one.
     WrongSequence(u64),
     /// The receipt is not that of a delivery in flight.
     StaleReceipt,
@@ -57,6 +59,8 @@ pub enum TopicErrorKind {
     Unavailable,
     /// The operation may or may not have been applied.
     Unknown,
+    /// The subject has reached its number of messages.
+    FullSubject,
 }
 
 impl TopicErrorKind {
@@ -208,11 +212,14 @@ pub struct TopicSpec {
     /// Metadata that is stored for clients.
     pub metadata: BTreeMap<String, String>,
     /// The maximum number of messages of one subject. Beyond it, the subject's oldest message is
-    /// dropped, whatever `on_full` says.
+    /// dropped, unless `rejects_per_subject` is set.
     #[serde(default, skip_serializing_if = "is_default")]
     pub max_per_subject: Option<u64>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub max_subscriptions: Option<u64>,
+    /// Whether a message beyond `max_per_subject` is refused.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub rejects_per_subject: bool,
 }
 
 impl TopicSpec {
@@ -230,6 +237,7 @@ impl TopicSpec {
             metadata: BTreeMap::new(),
             max_per_subject: None,
             max_subscriptions: None,
+            rejects_per_subject: false,
         }
     }
 
@@ -265,6 +273,10 @@ impl TopicSpec {
             format_args!("size: must be 1 to {}", ByteSize(CLUSTER_TOPIC_BYTES_MAX)),
         )?;
         require(self.max_messages != Some(0), format_args!("max_messages: must be at least 1"))?;
+        require(
+            !self.rejects_per_subject || self.on_full == OnFull::Reject,
+            format_args!("on_full: must be reject while the stream has discard_new_per_subject"),
+        )?;
         self.keep.map_or(Ok(()), |keep| check_duration("keep", keep, 1))?;
         check_duration("duplicate_window", self.duplicate_window, 0)?;
         check_metadata(&self.metadata)
@@ -278,6 +290,8 @@ pub enum StartAt {
     /// The next message that is published.
     New,
     Sequence(u64),
+    /// The last message of each subject, and then all new ones.
+    LastPerSubject,
 }
 
 /// The settings of a subscription. `start`, `auto_ack` and `ack_all` can't be changed.
@@ -383,6 +397,9 @@ pub struct Message {
     /// The sequence number that has to be the topic's last for the message to be published.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub if_last: Option<u64>,
+    /// The same for the last stored message of its subject; 0: the subject must have none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub if_last_of_subject: Option<u64>,
     pub body: Bytes,
 }
 

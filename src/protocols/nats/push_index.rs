@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::model::name::ProjectName;
-use crate::model::topic::{SubscriptionId, SubscriptionSpec, TopicId};
+use crate::model::topic::{DELIVER_SUBJECT, SubscriptionId, SubscriptionSpec, TopicId};
 use crate::state::topics::TopicTable;
 use crate::subject;
 
 /// Keys of a subscription's metadata.
-pub(crate) const DELIVER_SUBJECT: &str = "_nats.deliver_subject";
 pub(crate) const DELIVER_GROUP: &str = "_nats.deliver_group";
 pub(crate) const HEARTBEAT: &str = "_nats.idle_heartbeat";
 pub(crate) const FLOW_CONTROL: &str = "_nats.flow_control";

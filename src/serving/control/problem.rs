@@ -254,7 +254,7 @@ impl From<TopicError> for Problem {
             Error::Denied => (StatusCode::FORBIDDEN, "forbidden"),
             Error::Invalid => (StatusCode::UNPROCESSABLE_ENTITY, "invalid"),
             Error::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "too_large"),
-            Error::FullBytes | Error::FullMessages | Error::Quota => {
+            Error::FullBytes | Error::FullMessages | Error::FullSubject | Error::Quota => {
                 (StatusCode::CONFLICT, "refused")
             }
             Error::WrongSequence(_) | Error::StaleReceipt => (StatusCode::CONFLICT, "conflict"),

@@ -2,13 +2,15 @@
 
     differential.py PEER_URL ORCH_URL [--token T] [--seeds FIRST..LAST] [--steps N]
 
-A program has one stream, and a few consumers that pull. After each step, the counts of the stream
-and of its consumers must become equal. No timer runs out during a program. The token is for orch;
-SSL_CERT_FILE names the authority for TLS.
+A program has one stream, a few consumers that pull, and short-lived ones that push, with the
+client's defaults. After each step, the counts of the stream and of its consumers must become equal.
+No timer runs out during a program; push.py has slow workers. The token is for orch; SSL_CERT_FILE
+names the authority for TLS.
 """
 
 import argparse
 import asyncio
+import contextlib
 import json
 import random
 import sys
@@ -22,7 +24,7 @@ import nats
 # what the other does. 2.9.10 and 2.15.1 were tried.
 EXCEPTIONS = {
     "sizes": "Sizes in bytes count each server's own overhead.",
-    "default-deliveries": "max_deliver is 5 by default in orch, so programs always state it.",
+    "default-deliveries": "For pulls, max_deliver is 5 by default in orch, so programs state it.",
     "redelivery-order": "Messages that are due again come first, but in any order.",
     "blocked-pull": "At max_ack_pending, nats-server leaves a no_wait pull without an answer.",
     "last-nak": "After a nak of its last delivery, nats-server counts a message until a pull.",
@@ -77,6 +79,9 @@ ANSWERS = {
     "delay": b'-NAK {"delay": %d}' % HOUR,
 }
 EXPLICIT = {"ack_policy": "explicit", "max_deliver": -1}
+LAST_OF_SUBJECT = "Nats-Expected-Last-Subject-Sequence"
+PER_SUBJECT = {"discard": "new", "max_msgs_per_subject": 1, "discard_new_per_subject": True}
+LATEST = EXPLICIT | {"deliver_policy": "last_per_subject", "filter_subject": ">"}
 
 # Programs that once gave other results. They run before the seeds.
 KNOWN = {
@@ -101,6 +106,31 @@ KNOWN = {
         ("pull", "u", 1),
         ("answer", "u", 1, 1, "term"),
         ("publish", "c", {}),
+    ],
+    "full-subject": [
+        ("create", PER_SUBJECT | {"discard": "old"}),
+        ("create", {"discard": "new", "discard_new_per_subject": True}),
+        ("create", PER_SUBJECT | {"retention": "workqueue"}),
+        ("consumer", "u", EXPLICIT),
+        ("publish", "c", {LAST_OF_SUBJECT: "0"}),
+        ("publish", "c", {LAST_OF_SUBJECT: "0"}),
+        ("publish", "c", {LAST_OF_SUBJECT: "1"}),
+        ("pull", "u", 1),
+        ("answer", "u", 1, 1, "ack"),
+        ("publish", "c", {LAST_OF_SUBJECT: "0"}),
+    ],
+    "last-per-subject": [
+        ("create", {}),
+        *(("publish", subject, {}) for subject in ["c", "c", "a.x", "c", "b.x", "b.x", "a.x"]),
+        ("consumer", "u", EXPLICIT | {"deliver_policy": "last_per_subject"}),
+        ("consumer", "u", LATEST),
+        ("publish", "c", {}),
+        ("publish", "c", {}),
+        ("consumer", "u", LATEST),
+        ("pull", "u", 1),
+        ("answer", "u", 4, 1, "ack"),
+        ("pull", "u", 4),
+        ("push", "a.*", "last_per_subject"),
     ],
 }
 
@@ -334,6 +364,7 @@ class Run:
         # The file store of nats-server miscounts around gaps. orch has only one kind of storage.
         body = {"name": self.stream, "subjects": [self.full(">")], "storage": "memory"} | config
         keys = ["retention", "discard", "max_msgs", "max_msgs_per_subject", "max_consumers"]
+        keys.append("discard_new_per_subject")
 
         async def call(server):
             answer = await server.api(what, body)
@@ -382,8 +413,11 @@ class Run:
         is_interest = self.config.get("retention") == "interest"
 
         async def call(server):
-            answer = await server.request(self.full(subject), body, headers or None)
-            answer = pick(json.loads(answer), "seq", "duplicate")
+            answer = json.loads(await server.request(self.full(subject), body, headers or None))
+            # Clients read the actual sequence from this text.
+            if answer.get("error", {}).get("err_code") == 10071:
+                return {"error": answer["error"]["description"]}
+            answer = pick(answer, "seq", "duplicate")
             if "duplicate" in answer and is_interest and self.excepts("old-duplicate"):
                 answer.pop("seq", None)
             return answer
@@ -505,6 +539,39 @@ class Run:
         if "error" not in await self.same(call):
             self.consumers.setdefault(name, Consumer(config, has_wildcard(config))).config = config
 
+    async def push(self, pattern, policy):
+        """Receives what is stored, and the last message more often than a pull's default allows."""
+        if self.config is None or self.config.get("retention", "limits") != "limits":
+            return
+
+        async def call(server):
+            js = server.nc.jetstream(timeout=WAIT)
+            try:
+                inbox = await js.subscribe(
+                    self.full(pattern), durable="p", stream=self.stream, deliver_policy=policy
+                )
+            except nats.js.errors.APIError as error:
+                return error.code, error.err_code
+            config = (await inbox.consumer_info()).config
+            subjects = [one for one in self.stored.values() if overlap(pattern, one)]
+            count = len(subjects if policy == "all" else set(subjects))
+            messages = []
+            with contextlib.suppress(TimeoutError):
+                while len(messages) < (count + 5 if count else 0):
+                    if len(messages) >= count:
+                        await messages[-1].nak()
+                    messages.append(await inbox.next_msg(3 * self.patience))
+            info = await inbox.consumer_info()
+            await inbox.unsubscribe()
+            await js.delete_consumer(self.stream, "p")
+            return (
+                (config.max_deliver, config.max_ack_pending, config.ack_wait, config.ack_policy),
+                [(one.metadata.sequence.stream, one.metadata.num_delivered) for one in messages],
+                (info.num_pending, info.num_ack_pending, info.delivered.consumer_seq),
+            )
+
+        await self.same(call)
+
     async def unsubscribe(self, name):
         if await self.same_api("CONSUMER.DELETE", None, name):
             del self.consumers[name]
@@ -588,7 +655,7 @@ def some(rng, **choices):
 
 
 def stream_config(rng):
-    return some(
+    config = some(
         rng,
         retention=["limits", "workqueue", "interest"],
         discard=["old", "new"],
@@ -596,6 +663,7 @@ def stream_config(rng):
         max_msgs_per_subject=[None, None, None, None, 1, 3],
         max_consumers=[None, None, None, None, 1, 2],
     )
+    return config | PER_SUBJECT if rng.random() < 0.15 else config
 
 
 def consumer_config(rng):
@@ -637,6 +705,7 @@ def next_step(rng, run):
         "consumer": 7 if consumers else 40,
         "change": 6 if consumers else 0,
         "update": 4,
+        "push": 3,
         "unsubscribe": 2,
         "remove": 2,
         "purge": 2,
@@ -655,7 +724,13 @@ def next_step(rng, run):
                 headers["Nats-Msg-Id"] = rng.choice("123")
             elif rng.random() < 0.1:
                 headers["Nats-Expected-Last-Sequence"] = str(rng.choice([run.last, seq]))
-            return kind, rng.choice(SUBJECTS), headers
+            subject = rng.choice(SUBJECTS)
+            if rng.random() < 0.15:
+                last = max((seq for seq, one in run.stored.items() if one == subject), default=0)
+                headers[LAST_OF_SUBJECT] = str(rng.choice([last, last, 0, seq]))
+            return kind, subject, headers
+        case "push":
+            return kind, rng.choice(FILTERS), rng.choice(["all", "last_per_subject"])
         case "pull":
             return kind, rng.choice(list(consumers)), rng.choice([1, 1, 2, 3, 5])
         case "answer":
@@ -675,7 +750,7 @@ def next_step(rng, run):
             return "consumer", name, config
         case "update":
             keys = ["max_msgs", "max_msgs_per_subject", "discard"] * 3
-            keys += ["retention", "max_consumers"]
+            keys += ["retention", "max_consumers", "discard_new_per_subject"]
             return kind, changed(rng, run.config or {}, stream_config(rng), keys)
         case "unsubscribe" | "info":
             return kind, rng.choice(NAMES)

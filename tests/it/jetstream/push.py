@@ -76,6 +76,43 @@ async def group(js, other):
     assert sorted(one for each in received for one in each) == sent, (received, sent)
 
 
+async def slow_worker(js):
+    """The tasks wait in the worker's buffer for more than five deliveries, and then it restarts."""
+    await js.add_stream(name="WORK", subjects=["work"], retention="workqueue")
+    for _ in range(3):
+        await js.publish("work", b"")
+    done = set()
+
+    async def hang(_):
+        await asyncio.Event().wait()
+
+    async def work(message):
+        done.add(message.metadata.sequence.stream)
+
+    async def was_repeated():
+        return (await js.consumer_info("WORK", "w")).delivered.consumer_seq > 3 * 5
+
+    async def is_empty():
+        return (await js.stream_info("WORK")).state.messages == 0
+
+    first = await js.subscribe("work", queue="w", cb=hang, config=ConsumerConfig(ack_wait=0.1))
+    await until(was_repeated)
+    await first.unsubscribe()
+    await js.subscribe("work", queue="w", cb=work)
+    await until(is_empty)
+    print("slow worker", sorted(done))
+
+
+async def limit_of_deliveries(js, is_orch):
+    """Where orch differs: the default for pulls, and a repeated request without the limit."""
+    for name, target, default in [("pushed", "nobody", -1), ("pulled", None, 5)]:
+        limits = []
+        for given in (None, 3, None, -1, None):
+            config = ConsumerConfig(durable_name=name, deliver_subject=target, max_deliver=given)
+            limits.append((await js.add_consumer("S", config)).config.max_deliver)
+        assert limits == ([default, 3, 3, -1, -1] if is_orch else [-1, 3, -1, -1, -1]), limits
+
+
 async def flow_control(js):
     for _ in range(24):
         await js.publish("s.o", bytes(200_000))
@@ -115,6 +152,8 @@ async def main(url, other_url, token=None):
         print("direct", message.subject, message.seq, message.data, sorted(message.headers))
     await refused("direct", js.get_msg("S", 9, direct=True))
     await group(js, other)
+    await slow_worker(js)
+    await limit_of_deliveries(js, is_orch=token is not None)
     await flow_control(js)
     await heartbeats(both[0], js)
     await faststream(url, token)

@@ -179,6 +179,7 @@ pub(super) fn later_commands() -> Vec<Command> {
         others,
         super::volumes::operation_changes(),
         super::images::examples(),
+        super::topics::subject_changes(),
         super::networks::replica_changes(1, 1, 2),
         super::networks::command_changes(1, 1),
         super::job_releases::examples(),

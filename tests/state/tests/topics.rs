@@ -3,6 +3,7 @@
 
 mod quotas;
 mod retention;
+mod subjects;
 
 use std::sync::Arc;
 
@@ -96,6 +97,24 @@ pub(super) fn later_changes() -> Vec<Command> {
     ]
 }
 
+fn one_per_subject() -> TopicSpec {
+    TopicSpec { max_per_subject: Some(1), rejects_per_subject: true, ..plain() }
+}
+
+fn last_per_subject() -> SubscriptionSpec {
+    SubscriptionSpec { start: StartAt::LastPerSubject, ..jetstream() }
+}
+
+/// Those of format 5.
+pub(super) fn subject_changes() -> Vec<Command> {
+    let first = Message { if_last_of_subject: Some(0), ..keyed("a") };
+    vec![
+        put(one_per_subject()),
+        subscribe("shop", last_per_subject()),
+        batch("shop", vec![TopicOp::Publish(Arc::new(first))]),
+    ]
+}
+
 pub(super) fn arb_change() -> impl Strategy<Value = Command> {
     let publish = |message: Message| TopicOp::Publish(Arc::new(message));
     let later = Message { id: Some("i".into()), delay: Some(Millis(2000)), ..keyed("b") };
@@ -112,7 +131,7 @@ pub(super) fn arb_change() -> impl Strategy<Value = Command> {
         maintain(),
         TopicChange::Remove { topic: topic() }.into(),
     ];
-    proptest::sample::select([changes, later_changes()].concat())
+    proptest::sample::select([changes, later_changes(), subject_changes()].concat())
 }
 
 struct Shop(State);

@@ -401,6 +401,11 @@ rules! {
         BackfilledParents,
         /// Replacing a failed allocation with another version does not count as a restart.
         RestartsOfOneVersion,
+        /// A topic can refuse messages of a full subject, a publish can expect its subject's last
+        /// sequence number, and a subscription can start with the last message of each subject.
+        SubjectRules,
+        /// The refusal of a full topic names the subscription that keeps its messages.
+        LaggingSubscriptions,
         /// The state stores pushed images, which versions and steps pin, and projects have a quota
         /// for them.
         PushedImages,

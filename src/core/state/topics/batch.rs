@@ -57,7 +57,7 @@ pub struct Lease {
 }
 
 impl ApplyContext<'_> {
-    /// Applies the first operations, at least one, and replies with their results.
+    /// Applies the first operations, and replies with their results. The rest is proposed again.
     pub(super) fn apply_topic_batch(
         &mut self,
         by: &ProjectName,
@@ -72,12 +72,36 @@ impl ApplyContext<'_> {
                 self.defer(FollowUp::Topic(id.clone()));
             }
             self.work.add(cost::LOOKUP);
+            if let TopicOp::Publish(message) = op
+                && self.waits_for_subjects(by, id, message)
+            {
+                break;
+            }
             results.push(self.apply_topic_op(by, id, op));
             if self.work.used() > TOPIC_BATCH_WORK_MAX {
                 break;
             }
         }
         Reply::Topics(results)
+    }
+
+    /// Continues the index of subjects if a message needs it; returns whether it is incomplete.
+    fn waits_for_subjects(&mut self, by: &ProjectName, id: &TopicId, message: &Message) -> bool {
+        let topic = self.state.topics.authorize(by, id, TopicRight::Publish);
+        if !topic.is_ok_and(|topic| topic.depends_on_subject(message)) {
+            return false;
+        }
+        let at = self.stamp.at;
+        let work = &self.work;
+        let is_indexing = self.state.topics.edit(id, |topic| {
+            let now = topic.time(at);
+            topic.tracks_subjects |= message.if_last_of_subject.is_some();
+            while topic.is_indexing() && work.used() <= TOPIC_BATCH_WORK_MAX {
+                topic.index_step(now, work);
+            }
+            topic.is_indexing()
+        });
+        is_indexing == Some(true)
     }
 
     fn apply_topic_op(
@@ -155,11 +179,43 @@ impl ApplyContext<'_> {
         let publish = |topic: &mut Topic| topic.publish(by, message.clone(), allowance, at, work);
         let stored = self.state.topics.edit(id, publish).ok_or_else(|| no_topic(id))?;
         stored.map_err(|error| match self.state.topics.get(id) {
-            Some(topic) if error.kind == TopicErrorKind::Quota => {
-                self.state.topic_quota_error(by, topic)
+            Some(topic) => self.explain_refusal(by, topic, error),
+            None => error,
+        })
+    }
+
+    /// Adds the quota, and the subscription that fills the topic if the publisher may see it.
+    fn explain_refusal(&self, by: &ProjectName, topic: &Topic, error: TopicError) -> TopicError {
+        use TopicErrorKind::{FullBytes, FullMessages, Quota};
+        let id = &topic.id;
+        let lag = || {
+            let lagging = topic
+                .lagging_subscription()
+                .filter(|_| self.state.has(Rule::LaggingSubscriptions))?;
+            Some(if *by == id.project || *by == lagging.id.project {
+                topic.describe_lag(lagging)
+            } else {
+                format!(
+                    "a subscription of another project keeps messages that others have \
+                     acknowledged; ask project {} to run: orch topic status {id}",
+                    id.project
+                )
+            })
+        };
+        match error.kind {
+            FullBytes | FullMessages => match lag() {
+                Some(lag) => error.kind.error(format!("topic {id} is full: {lag}")),
+                None => error,
+            },
+            Quota => {
+                let error = self.state.topic_quota_error(by, topic);
+                match lag() {
+                    Some(lag) => Quota.error(format!("{error}; also, {lag}")),
+                    None => error,
+                }
             }
             _ => error,
-        })
+        }
     }
 
     fn count_refusal(&mut self, by: &ProjectName, id: &TopicId, count: u64, reason: &str) {

@@ -153,9 +153,11 @@ impl From<TopicError> for Rejected {
         use TopicErrorKind as Kind;
         let code = match error.kind {
             Kind::NoTopic | Kind::NoSubscription => RejectedCode::NotFound,
-            Kind::Denied | Kind::FullBytes | Kind::FullMessages | Kind::Quota => {
-                RejectedCode::Refused
-            }
+            Kind::Denied
+            | Kind::FullBytes
+            | Kind::FullMessages
+            | Kind::FullSubject
+            | Kind::Quota => RejectedCode::Refused,
             Kind::Invalid => RejectedCode::Invalid,
             Kind::TooLarge => RejectedCode::TooLarge,
             Kind::WrongSequence(_) | Kind::StaleReceipt | Kind::Unavailable | Kind::Unknown => {
@@ -187,7 +189,18 @@ impl Change for TopicChange {
 
     fn format(&self) -> u32 {
         let is_refusal = |op: &TopicOp| matches!(op, TopicOp::Refuse { .. });
+        let expects_subject =
+            |op: &TopicOp| matches!(op, TopicOp::Publish(one) if one.if_last_of_subject.is_some());
         let rule = match self {
+            Self::Put { spec, .. } if spec.rejects_per_subject => Rule::SubjectRules,
+            Self::Subscribe { spec, .. } if spec.start == StartAt::LastPerSubject => {
+                Rule::SubjectRules
+            }
+            Self::Batch { groups, .. }
+                if groups.iter().flat_map(|(_, ops)| ops).any(expects_subject) =>
+            {
+                Rule::SubjectRules
+            }
             Self::Put { spec, .. } if spec.needs_format_4() => Rule::JetStreamRules,
             Self::Subscribe { spec, .. } if spec.is_jetstream || spec.ack_all => {
                 Rule::JetStreamRules
@@ -461,12 +474,16 @@ impl ApplyContext<'_> {
                     check_count(own, max / 4, "subscriptions with one grant")?;
                 }
                 let scanned = match spec.start {
-                    StartAt::First => topic.first_seq() - 1,
+                    StartAt::First | StartAt::LastPerSubject => topic.first_seq() - 1,
                     StartAt::New => topic.last_seq,
                     StartAt::Sequence(seq) => seq.saturating_sub(1),
                 };
                 self.state.check_entries(&topic, topic.count_after(scanned))?;
-                let new = Subscription::new(name.clone(), spec.clone(), scanned, now);
+                let mut new = Subscription::new(name.clone(), spec.clone(), scanned, now);
+                if spec.start == StartAt::LastPerSubject {
+                    new.latest_until = topic.last_seq;
+                    topic.tracks_subjects = true;
+                }
                 topic.subscriptions.insert(position, new);
             }
         }

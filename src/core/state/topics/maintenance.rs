@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::retention::SubjectIndex;
 use super::subscription::{Messages, Phase, Subscription, TopicTime};
 use super::topic::{Topic, entry_work};
 use crate::format::Rule;
 use crate::model::name::ProjectName;
 use crate::model::subject;
 use crate::model::time::{Millis, Timestamp};
-use crate::model::topic::{DeadCause, OnFull, SubscriptionSpec};
+use crate::model::topic::{DeadCause, OnFull, StoredMessage, SubscriptionSpec};
 use crate::model::work::WorkMeter;
 use crate::{HeldGaps, State, cost};
 
@@ -99,13 +100,19 @@ impl Topic {
         for position in 0..self.subscriptions.len() {
             self.finish_ranges(position, now, work);
             let subscription = &mut self.subscriptions[position];
+            let was_selecting = subscription.scanned < subscription.latest_until;
+            // While work is left, the steps above have completed the index of subjects.
             while !work.is_exceeded()
-                && subscription.step(&self.messages, last_seq, full, now, held)
+                && subscription.step(&self.messages, &self.subjects, last_seq, full, now, held)
             {
                 work.add(entry_work(subscription));
             }
             if self.is_format_4 {
                 subscription.begin_grace(now, held);
+            }
+            if was_selecting && subscription.scanned >= subscription.latest_until {
+                // Until now, it has also kept the messages that it has left out.
+                self.begin_sweep();
             }
         }
         self.retain_subscriptions(|one| one.expires_at(held).is_none_or(|end| end > now.clock));
@@ -148,6 +155,7 @@ impl Subscription {
     fn step(
         &mut self,
         all: &Messages,
+        subjects: &SubjectIndex,
         last_seq: u64,
         full: &[ProjectName],
         now: TopicTime,
@@ -171,6 +179,9 @@ impl Subscription {
         } else if self.scanned < last_seq && !self.is_held(full) {
             self.active_at = now.clock;
             match all.range(self.scanned + 1..).next() {
+                Some((_, message)) if message.seq <= self.latest_until => {
+                    self.scan_if_last(message, subjects, all, now);
+                }
                 Some((_, message)) => self.scan(message, all, now),
                 None => self.scanned = last_seq,
             }
@@ -178,5 +189,24 @@ impl Subscription {
             return false;
         }
         true
+    }
+
+    /// Leaves out a message unless it was the last of its subject at the subscription's start.
+    fn scan_if_last(
+        &mut self,
+        message: &StoredMessage,
+        subjects: &SubjectIndex,
+        all: &Messages,
+        now: TopicTime,
+    ) {
+        if self.delivered == 0 && self.open.is_empty() {
+            // As in nats-server, its position is just before its first message.
+            self.delivered_seq = message.seq - 1;
+        }
+        if subjects.last(&message.content.subject, self.latest_until) == message.seq {
+            self.scan(message, all, now);
+        } else {
+            self.scanned = message.seq;
+        }
     }
 }

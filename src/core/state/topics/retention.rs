@@ -8,10 +8,10 @@ use imbl::{OrdMap, OrdSet};
 use super::subscription::TopicTime;
 use super::{Subscription, Topic};
 use crate::cost;
-use crate::model::topic::{StoredMessage, TopicRetention};
+use crate::model::topic::{Message, StoredMessage, TopicRetention};
 use crate::model::work::WorkMeter;
 
-/// The messages of each subject, in a topic with `max_per_subject`.
+/// The messages of each subject, in a topic with `max_per_subject` or `tracks_subjects`.
 #[derive(Debug, Clone, Default)]
 pub(super) struct SubjectIndex {
     counts: OrdMap<Arc<str>, u64>,
@@ -33,11 +33,47 @@ impl SubjectIndex {
         }
         self.messages.remove(&(subject, message.seq));
     }
+
+    /// The sequence number of a subject's last message up to `until`; 0: it has none.
+    pub(super) fn last(&self, subject: &str, until: u64) -> u64 {
+        let subject: Arc<str> = subject.into();
+        let mut own = self.messages.range((subject.clone(), 0_u64)..=(subject, until));
+        own.next_back().map_or(0, |(_, seq)| *seq)
+    }
 }
 
 impl Topic {
     pub(super) fn is_needed(&self, message: &StoredMessage) -> bool {
         self.subscriptions().any(|one| one.needs(message))
+    }
+
+    /// A subscription without which the topic would remove a message that another one is done with.
+    pub fn lagging_subscription(&self) -> Option<&Subscription> {
+        let seq = match self.spec.retention {
+            TopicRetention::Limits => return None,
+            TopicRetention::WorkQueue => *self.acked.get_min()?,
+            TopicRetention::Interest => self.first_seq(),
+        };
+        let message = self.message(seq)?;
+        let is_done = self.acked.contains(&seq)
+            || self
+                .subscriptions()
+                .any(|one| one.spec.accepts(&message.content.subject) && !one.needs(message));
+        let waiting = self
+            .subscriptions()
+            .filter(|one| is_done && one.needs(message) && !one.dead.contains_key(&seq));
+        waiting.max_by_key(|one| self.backlog_of(one))
+    }
+
+    /// Names a [`Topic::lagging_subscription`] and the remedy.
+    pub fn describe_lag(&self, subscription: &Subscription) -> String {
+        let id = &subscription.id;
+        let remedy = if id.name.contains('.') {
+            "let its job run, or remove the job's trigger".to_owned()
+        } else {
+            format!("start its consumers, or remove it: orch topic rm {} --as {id}", self.id)
+        };
+        format!("subscription {id} keeps messages that others have acknowledged; {remedy}")
     }
 
     /// Removes subscriptions. Maintenance then removes the messages that only they have kept.
@@ -147,10 +183,16 @@ impl Topic {
     }
 
     pub(super) fn is_indexing(&self) -> bool {
-        self.spec.max_per_subject.is_some() && self.indexed < self.last_seq
+        (self.tracks_subjects || self.spec.max_per_subject.is_some())
+            && self.indexed < self.last_seq
     }
 
-    /// Applies `max_per_subject` to the next message. Returns whether there was something to do.
+    /// Whether the earlier messages of its subject decide if a message is stored.
+    pub(super) fn depends_on_subject(&self, message: &Message) -> bool {
+        self.spec.rejects_per_subject || message.if_last_of_subject.is_some()
+    }
+
+    /// Indexes the next message, and applies `max_per_subject` to it. Returns whether there was one.
     pub(super) fn index_step(&mut self, now: TopicTime, work: &WorkMeter) -> bool {
         if !self.is_indexing() {
             return false;

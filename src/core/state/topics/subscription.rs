@@ -74,6 +74,9 @@ pub struct Subscription {
     /// Dead letters up to this one are being removed.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) discard_until: Option<u64>,
+    /// Of the messages up to this one, it gets only the last of each subject.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) latest_until: u64,
     #[serde(skip)]
     pub(super) open: OrdMap<u64, OpenEntry>,
     #[serde(skip)]
@@ -164,6 +167,7 @@ impl Subscription {
             grace: None,
             ack_range: None,
             discard_until: None,
+            latest_until: 0,
             open: OrdMap::new(),
             dead: OrdMap::new(),
             index: EntryIndex::default(),

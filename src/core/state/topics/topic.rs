@@ -63,6 +63,9 @@ pub struct Topic {
     /// Messages up to this one are in `subjects`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) indexed: u64,
+    /// Whether a publish or a subscription has needed `subjects`, which is kept from then on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) tracks_subjects: bool,
     #[serde(default, skip_serializing_if = "Publishers::is_empty")]
     pub(super) publishers: Publishers,
     #[serde(skip)]
@@ -109,6 +112,7 @@ impl Topic {
             skipped: 0,
             sweep_from: None,
             indexed: 0,
+            tracks_subjects: false,
             publishers: Publishers::default(),
             subjects: SubjectIndex::default(),
             acked: OrdSet::new(),
@@ -338,7 +342,20 @@ impl Topic {
         } else {
             "raise its limit, shorten --keep, or use --on-full drop-oldest"
         };
-        let (kind, message) = if content.if_last.is_some_and(|expected| expected != last) {
+        let wrong_of_subject = content.if_last_of_subject.and_then(|expected| {
+            Some(self.subjects.last(&content.subject, last)).filter(|found| *found != expected)
+        });
+        let (kind, message) = if self.indexed < last && self.depends_on_subject(content) {
+            (
+                TopicErrorKind::Unavailable,
+                format!("topic {id} is counting the messages of its subjects; try again"),
+            )
+        } else if let Some(found) = wrong_of_subject {
+            (
+                TopicErrorKind::WrongSequence(found),
+                format!("topic {id}: the last sequence number of the subject is {found}"),
+            )
+        } else if content.if_last.is_some_and(|expected| expected != last) {
             (
                 TopicErrorKind::WrongSequence(last),
                 format!("topic {id}: the last sequence number is {last}"),
@@ -356,6 +373,14 @@ impl Topic {
             (
                 TopicErrorKind::TooLarge,
                 format!("message: too large for topic {id}; raise its limit"),
+            )
+        } else if rejects && spec.rejects_per_subject && replaced > 0 {
+            (
+                TopicErrorKind::FullSubject,
+                format!(
+                    "subject: is full in topic {id}; remove its messages, or raise \
+                     max_msgs_per_subject"
+                ),
             )
         } else if rejects && self.bytes - replaced + bytes > self.max_bytes() {
             (

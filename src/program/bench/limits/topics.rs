@@ -37,6 +37,11 @@ pub(super) const CASES: &[Case] = &[
         let spec = Arc::new(TopicSpec { size, max_per_subject, ..TopicSpec::named("orders") });
         vec![TopicChange::Put { topic: topic(), spec, mode: PutMode::Update }.into()]
     }),
+    case("the last of each subject of 1,000,000 messages", |cluster| {
+        fill(cluster);
+        let message = Message { if_last_of_subject: Some(0), ..Message::default() };
+        vec![batch(TopicOp::Publish(Arc::new(message)), 1)]
+    }),
     case("purge 1,000,000 messages", |cluster| {
         fill(cluster);
         vec![TopicChange::Purge { topic: topic(), from: 0, before: None, filter: None }.into()]

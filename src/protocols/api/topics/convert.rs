@@ -123,8 +123,8 @@ pub(super) fn message(given: NewMessage) -> Result<Message, Problem> {
         // Enough for the check to refuse them.
         headers: headers.take(TOPIC_HEADERS_MAX + 1).collect(),
         delay: optional("delay", given.delay)?,
-        if_last: None,
         body: body.into(),
+        ..Message::default()
     };
     message.check()?;
     Ok(message)

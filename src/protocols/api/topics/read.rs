@@ -11,7 +11,7 @@ use crate::http::routes::{Route, route};
 use crate::model::access::Verb;
 use crate::model::name::ProjectName;
 use crate::model::time::Timestamp;
-use crate::model::topic::{TopicId, TopicRetention};
+use crate::model::topic::{DELIVER_SUBJECT, SubscriptionSpec, TopicId, TopicRetention};
 use crate::page;
 use crate::state::topics::{Topic, TopicLimit};
 use crate::view::Page;
@@ -57,6 +57,12 @@ fn topic_row(
     if let Some(last) = topic.recent_refusals(now).filter(|last| is_shown(&last.by)) {
         warnings.push(format!("messages were refused ({} in all); {}", last.count, last.reason));
     }
+    // It matters only as the cause of one of the warnings above.
+    if !warnings.is_empty()
+        && let Some(lagging) = topic.lagging_subscription().filter(|one| is_shown(&one.id.project))
+    {
+        warnings.push(topic.describe_lag(lagging));
+    }
     let last_refusal = topic.refusals.as_ref().filter(|last| is_shown(&last.by));
     for one in topic.subscriptions().filter(|one| is_shown(&one.id.project)) {
         if one.dead() > 0 {
@@ -65,6 +71,17 @@ fn topic_row(
                 "subscription {} has {} dead letter{plural}",
                 one.id,
                 one.dead()
+            ));
+        }
+        // Earlier releases stored this default for push consumers too.
+        if one.spec.metadata.contains_key(DELIVER_SUBJECT)
+            && one.spec.max_deliver == SubscriptionSpec::default().max_deliver
+            && one.redelivered() + one.dead() > 0
+        {
+            warnings.push(format!(
+                "push consumer {} makes a dead letter after 5 deliveries, also of a message that \
+                 waits in a worker's buffer; set its max_deliver to -1",
+                one.id
             ));
         }
         if spec.retention == TopicRetention::WorkQueue

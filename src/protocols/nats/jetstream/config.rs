@@ -10,9 +10,9 @@ use super::fields::{Fields, from_nanos, to_nanos};
 use crate::limits::{FORMAT_3_TOPIC_BYTES_MAX, JETSTREAM_PULLS_MAX};
 use crate::model::time::{Millis, Timestamp};
 use crate::model::topic::{
-    OnFull, StartAt, SubscriptionSpec, TopicRetention, TopicSpec, UNLIMITED,
+    DELIVER_SUBJECT, OnFull, StartAt, SubscriptionSpec, TopicRetention, TopicSpec, UNLIMITED,
 };
-use crate::push_index::{DELIVER_GROUP, DELIVER_SUBJECT, FLOW_CONTROL, HEARTBEAT};
+use crate::push_index::{DELIVER_GROUP, FLOW_CONTROL, HEARTBEAT};
 use crate::subject;
 
 type Metadata = BTreeMap<String, String>;
@@ -96,6 +96,13 @@ pub(super) fn read_stream(name: &str, mut fields: Fields) -> ApiResult<TopicSpec
     if fields.choice("discard", &["old", "new"])? == "old" {
         spec.on_full = OnFull::DropOldest;
     }
+    spec.rejects_per_subject = fields.take("discard_new_per_subject")?.unwrap_or(false);
+    if spec.rejects_per_subject
+        && (spec.on_full != OnFull::Reject || spec.max_per_subject.is_none())
+    {
+        let text = "discard_new_per_subject: needs discard new and max_msgs_per_subject";
+        return Err(ApiError::new(500, 10052, text));
+    }
     spec.retention = match fields.choice("retention", &["limits", "workqueue", "interest"])? {
         "workqueue" => TopicRetention::WorkQueue,
         "interest" => TopicRetention::Interest,
@@ -125,6 +132,7 @@ pub(super) fn write_stream(name: &str, prefix: &str, spec: &TopicSpec, servers: 
         "subjects": prefixed(prefix, &spec.subjects),
         "retention": spec.retention.to_string().replace('-', ""),
         "discard": if spec.on_full == OnFull::Reject { "new" } else { "old" },
+        "discard_new_per_subject": spec.rejects_per_subject.then_some(true),
         "max_age": spec.keep.map_or(0, to_nanos),
         "max_bytes": or_unlimited(is_limited.then_some(spec.size)),
         "max_msgs": or_unlimited(spec.max_messages),
@@ -146,11 +154,16 @@ pub(super) fn read_time(text: &str) -> Option<Timestamp> {
 }
 
 fn read_start(fields: &mut Fields, spec: &mut SubscriptionSpec) -> ApiResult<()> {
-    let policies = ["all", "new", "last", "by_start_sequence", "by_start_time"];
+    let policies = ["all", "new", "last", "last_per_subject", "by_start_sequence", "by_start_time"];
     let policy = fields.choice("deliver_policy", &policies)?;
     match (policy, fields.take::<u64>("opt_start_seq")?, fields.take::<String>("opt_start_time")?) {
         ("all", None, None) => {}
         ("new", None, None) => spec.start = StartAt::New,
+        ("last_per_subject", None, None) if spec.filters.is_empty() => {
+            let text = "deliver_policy: last_per_subject needs a filter_subject, for example >";
+            return Err(ApiError::new(400, 10094, text));
+        }
+        ("last_per_subject", None, None) => spec.start = StartAt::LastPerSubject,
         ("by_start_sequence", Some(seq), None) => spec.start = StartAt::Sequence(seq),
         ("last", None, None) => {
             spec.metadata.insert(START.into(), policy.into());
@@ -212,7 +225,12 @@ pub(super) fn read_consumer(
     filters.extend(fields.take::<String>("filter_subject")?);
     let backoff = fields.take::<Vec<u64>>("backoff")?.unwrap_or_default();
     let ack_policy = fields.choice("ack_policy", &["none", "explicit", "all"])?;
-    let default = SubscriptionSpec::default();
+    let delivery = read_delivery(&mut fields)?;
+    let mut default = SubscriptionSpec::default();
+    if delivery.contains_key(DELIVER_SUBJECT) {
+        // A pushed message also times out while it waits in the buffer of a busy client.
+        default.max_deliver = None;
+    }
     let mut spec = SubscriptionSpec {
         filters: filters
             .iter()
@@ -232,7 +250,6 @@ pub(super) fn read_consumer(
         ..default
     };
     read_start(&mut fields, &mut spec)?;
-    let delivery = read_delivery(&mut fields)?;
     // So a cluster with older servers, which would ignore them, refuses these settings.
     spec.is_jetstream = !delivery.is_empty();
     spec.metadata.extend(delivery);
@@ -262,6 +279,7 @@ pub(super) fn write_consumer(name: &str, prefix: &str, spec: &SubscriptionSpec) 
         (Some("last"), _) => ("last", None, None),
         (Some(time), _) => ("by_start_time", None, Some(time)),
         (None, StartAt::First) => ("all", None, None),
+        (None, StartAt::LastPerSubject) => ("last_per_subject", None, None),
         (None, StartAt::New) => ("new", None, None),
         (None, StartAt::Sequence(seq)) => ("by_start_sequence", Some(seq), None),
     };

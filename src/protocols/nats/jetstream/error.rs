@@ -33,6 +33,11 @@ impl ApiError {
         Self::invalid(format!("{what}: not supported by orch; see the manual's page jetstream"))
     }
 
+    /// For what the cluster's format does not have yet.
+    pub(super) fn needs_upgrade(what: &str) -> Self {
+        Self::invalid(format!("{what}: needs a newer release; upgrade every server"))
+    }
+
     /// As the status of a message.
     pub(super) fn status(&self) -> String {
         format!("{} {}", self.code, self.description.replace(['\r', '\n'], " "))
@@ -49,7 +54,10 @@ impl ApiError {
 impl From<TopicError> for ApiError {
     fn from(error: TopicError) -> Self {
         match error.kind {
-            // Some clients compare these three texts.
+            // Some clients compare these four texts.
+            TopicErrorKind::FullSubject => {
+                Self::new(503, 10077, "maximum messages per subject exceeded")
+            }
             TopicErrorKind::NoTopic => Self::new(404, 10059, "stream not found"),
             TopicErrorKind::NoSubscription => Self::new(404, 10014, "consumer not found"),
             TopicErrorKind::WrongSequence(last) => {

@@ -41,6 +41,11 @@ impl Fields {
         }
     }
 
+    /// Whether a [`Self::limit`] is given.
+    pub(super) fn has_limit(&self, name: &str) -> bool {
+        self.0.get(name).is_some_and(|value| is_set(value) || value.as_i64() == Some(-1))
+    }
+
     pub(super) fn take<T: DeserializeOwned>(&mut self, name: &str) -> ApiResult<Option<T>> {
         let value = self.0.remove(name).filter(is_set).map(serde_json::from_value::<T>);
         value.transpose().map_err(|error| ApiError::invalid(format!("{name}: {error}")))

@@ -17,8 +17,9 @@ use crate::client::Client;
 use crate::consensus::Consistency;
 use crate::limits::{JETSTREAM_PULLS_MAX, TOPIC_DURATION_MS_MAX, TOPIC_PULL_MAX};
 use crate::model::time::Millis;
-use crate::model::topic::{Settlement, SubscriptionId, SubscriptionSpec, TopicErrorKind, TopicId};
-use crate::push_index::DELIVER_SUBJECT;
+use crate::model::topic::{
+    DELIVER_SUBJECT, Settlement, SubscriptionId, SubscriptionSpec, TopicErrorKind, TopicId,
+};
 use crate::server::topics::{Delivery, Pull};
 use crate::state::State;
 

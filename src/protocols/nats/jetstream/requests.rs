@@ -264,9 +264,10 @@ impl ApiCall<'_> {
         }
         if spec.metadata.contains_key(config::ALLOW_DIRECT) && !self.state.has(Rule::JetStreamRules)
         {
-            return Err(ApiError::invalid(
-                "allow_direct: needs a newer release; upgrade every server",
-            ));
+            return Err(ApiError::needs_upgrade("allow_direct"));
+        }
+        if spec.rejects_per_subject && !self.state.has(Rule::SubjectRules) {
+            return Err(ApiError::needs_upgrade("discard_new_per_subject"));
         }
         self.change(TopicChange::Put { topic: id.clone(), spec, mode }).await?;
         Ok(self.stream_info(self.topic(&id)?))

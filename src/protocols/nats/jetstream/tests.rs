@@ -18,7 +18,11 @@ fn fields(value: Value) -> Fields {
 #[test]
 fn a_configuration_that_is_sent_back_changes_nothing() {
     let stream = json!({ "description": "d", "metadata": { "a": "b" }, "sealed": false });
-    for spec in [TopicSpec::named("s"), read_stream("s", fields(stream)).unwrap()] {
+    let strict =
+        json!({ "discard": "new", "max_msgs_per_subject": 1, "discard_new_per_subject": true });
+    let [stream, strict] = [stream, strict].map(|one| read_stream("s", fields(one)).unwrap());
+    assert!(strict.rejects_per_subject);
+    for spec in [TopicSpec::named("s"), stream, strict] {
         assert_eq!(read_stream("s", fields(write_stream("s", "", &spec, 3))), Ok(spec));
     }
     let consumer =
@@ -31,6 +35,21 @@ fn a_configuration_that_is_sent_back_changes_nothing() {
     for spec in [SubscriptionSpec::default(), spec, push] {
         let written = write_consumer("c", "@shop.", &spec);
         assert_eq!(read_consumer("@shop.", fields(written)).unwrap().1, spec);
+    }
+}
+
+#[test]
+fn only_a_pull_consumer_has_a_default_limit_of_deliveries() {
+    for (config, is_given, expected) in [
+        (json!({}), false, Some(5)),
+        (json!({ "deliver_subject": "a" }), false, None),
+        (json!({ "deliver_subject": "a", "max_deliver": 0 }), false, None),
+        (json!({ "deliver_subject": "a", "max_deliver": 5 }), true, Some(5)),
+        (json!({ "max_deliver": -1 }), true, None),
+    ] {
+        let config = fields(config);
+        assert_eq!(config.has_limit("max_deliver"), is_given);
+        assert_eq!(read_consumer("", config).unwrap().1.max_deliver, expected);
     }
 }
 

@@ -14,6 +14,7 @@ use crate::state::topics::Subscription;
 
 const ID: &str = "Nats-Msg-Id";
 const KEY: &str = "Orch-Key";
+pub(super) const LAST_OF_SUBJECT: &str = "Nats-Expected-Last-Subject-Sequence";
 /// Prefixes of headers that ask the server for something that orch does not do.
 const UNSUPPORTED: [&str; 6] =
     ["Nats-Expected-", "Nats-Rollup", "Nats-TTL", "Nats-Batch-", "Nats-Schedule", "Nats-Incr"];
@@ -67,6 +68,10 @@ pub(super) fn read_headers(block: &[u8], stream: &str) -> ApiResult<Message> {
             }
             "Nats-Expected-Last-Sequence" => {
                 message.if_last = Some(text.parse().map_err(|_| invalid(name, "a number"))?);
+            }
+            LAST_OF_SUBJECT => {
+                let seq = text.parse().map_err(|_| invalid(name, "a number"))?;
+                message.if_last_of_subject = Some(seq);
             }
             "Nats-Expected-Stream" if text == stream => {}
             "Nats-Expected-Stream" => {

@@ -36,6 +36,39 @@ fn however_a_subscription_ends_what_the_others_have_acknowledged_is_removed() {
 }
 
 #[test]
+fn a_full_queue_names_the_subscription_that_fills_it_to_those_who_may_see_it() {
+    let refusal = |shop: &mut Shop, by: &str| {
+        assert_eq!(
+            shop.op(by, TopicOp::Publish(Arc::default())),
+            Err(TopicErrorKind::FullMessages)
+        );
+        shop.topic().refusals.as_ref().unwrap().reason.clone()
+    };
+    let queue = TopicRetention::WorkQueue;
+    for (format, retention) in [(4, queue), (5, queue), (5, TopicRetention::Interest)] {
+        let spec = TopicSpec { max_messages: Some(1), ..retaining(retention) };
+        let mut shop = Shop::in_format(format, spec, once());
+        shop.grant_billing();
+        shop.apply(subscribe("billing", once()));
+        testing::ensure_project(&mut shop.0, &project("till"), Timestamp(1));
+        let rights = [TopicRight::Publish].into();
+        shop.apply(TopicChange::Grant { topic: topic(), to: project("till"), rights }.into());
+        shop.publish_keys(&["a"]);
+        let plain = refusal(&mut shop, "shop");
+        assert!(plain.contains("raise its limit"), "{plain}");
+        let [first] = shop.pull([1]);
+        shop.settle(first, Settlement::Ack);
+        let own = refusal(&mut shop, "shop");
+        if format == 4 {
+            assert_eq!(own, plain);
+        } else {
+            assert!(own.ends_with("orch topic rm shop/orders --as billing/worker"), "{own}");
+        }
+        assert!(!refusal(&mut shop, "till").contains("billing"));
+    }
+}
+
+#[test]
 fn removing_dead_letters_frees_a_work_queue() {
     let spec = TopicSpec { max_messages: Some(2), ..retaining(TopicRetention::WorkQueue) };
     let mut shop = Shop::in_format(4, spec, once());

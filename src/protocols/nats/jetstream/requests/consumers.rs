@@ -11,8 +11,10 @@ use crate::jetstream::config::{self, START};
 use crate::jetstream::error::{ApiError, ApiResult};
 use crate::jetstream::fields::Fields;
 use crate::jetstream::wire;
-use crate::model::topic::{StartAt, SubscriptionId, SubscriptionSpec, TopicRetention};
-use crate::push_index::{DELIVER_SUBJECT, PushConsumer};
+use crate::model::topic::{
+    DELIVER_SUBJECT, StartAt, SubscriptionId, SubscriptionSpec, TopicRetention,
+};
+use crate::push_index::PushConsumer;
 use crate::state::format::Rule;
 use crate::state::topics::{PutMode, Subscription, SubscriptionConflict, Topic, TopicChange};
 
@@ -47,6 +49,10 @@ impl ApiCall<'_> {
         if is_queue && spec.auto_ack && target.is_none() {
             return not_explicit(10084);
         }
+        let is_per_subject = spec.start == StartAt::LastPerSubject;
+        if is_per_subject && !self.state.has(Rule::SubjectRules) {
+            return Err(ApiError::needs_upgrade("last_per_subject"));
+        }
         let old = topic.subscription(id);
         if let Some(old) = old {
             let was = &old.spec;
@@ -72,6 +78,10 @@ impl ApiCall<'_> {
             _ if is_queue && (spec.auto_ack || spec.ack_all) => not_explicit(10098),
             Err(why @ SubscriptionConflict::Unfiltered) => Err(ApiError::new(400, 10099, why)),
             Err(why @ SubscriptionConflict::Overlap) => Err(ApiError::new(400, 10100, why)),
+            // The other tasks would never be done.
+            Ok(()) if is_queue && is_per_subject => {
+                Err(ApiError::new(400, 10101, "deliver_policy: must be all in a work queue"))
+            }
             Ok(()) => Ok(()),
         }
     }
@@ -111,6 +121,7 @@ impl ApiCall<'_> {
         let topic = self.readable(stream)?;
         let prefix = wire::subject_prefix(&self.client.project, &topic.id);
         let settings = Fields(fields.take("config")?.unwrap_or_default());
+        let has_max_deliver = settings.has_limit("max_deliver");
         let (given, mut spec) = config::read_consumer(&prefix, settings)?;
         let action = fields.choice("action", &["create_or_update", "create", "update"])?;
         if fields.take::<String>("stream_name")?.is_some_and(|given| given != stream) {
@@ -124,6 +135,9 @@ impl ApiCall<'_> {
         let (_, id) =
             consumer_ids(self.client, stream, name.or(given.as_deref()).unwrap_or(&random))?;
         let old = topic.subscription(&id).map(|old| old.spec.clone());
+        if !has_max_deliver && let Some(old) = &old {
+            spec.max_deliver = old.max_deliver;
+        }
         if let Some(start) = spec.metadata.get(START) {
             spec.start = match (&old, config::read_time(start)) {
                 (Some(old), _) if old.metadata.get(START) == Some(start) => old.start,

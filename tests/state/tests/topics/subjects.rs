@@ -1,0 +1,86 @@
+//! What depends on the earlier messages of a subject.
+
+use super::*;
+
+fn about(subject: &str) -> Message {
+    Message { subject: format!("orders.{subject}"), ..Message::default() }
+}
+
+fn after(subject: &str, seq: u64) -> Message {
+    Message { if_last_of_subject: Some(seq), ..about(subject) }
+}
+
+fn publish_all(shop: &mut Shop, subjects: &[&str]) {
+    assert!(subjects.iter().all(|subject| shop.publish(about(subject)).is_ok()));
+}
+
+fn unsubscribe() -> Command {
+    TopicChange::Unsubscribe { topic: topic(), subscription: worker("shop") }.into()
+}
+
+/// 10,000 messages of one subject, more than one entry can index, and then one of `rare`.
+fn large() -> Shop {
+    let mut shop = Shop::in_format(5, plain(), jetstream());
+    shop.apply(unsubscribe());
+    for _ in 0..10 {
+        shop.apply(batch("shop", vec![TopicOp::Publish(Arc::new(about("x"))); 1000]));
+    }
+    assert_eq!(shop.publish(about("rare")), Ok((10_001, false)));
+    shop
+}
+
+#[test]
+fn a_full_subject_refuses_new_tasks_and_keeps_the_confirmed_one() {
+    let spec = TopicSpec { retention: TopicRetention::WorkQueue, ..one_per_subject() };
+    assert!(TopicSpec { on_full: OnFull::DropOldest, ..spec.clone() }.check().is_err());
+    let mut shop = Shop::in_format(5, spec, jetstream());
+    publish_all(&mut shop, &["x", "y"]);
+    shop.reload();
+    assert_eq!(shop.publish(about("x")), Err(TopicErrorKind::FullSubject));
+    let [first, _] = shop.pull([1, 2]);
+    shop.settle(first, Settlement::Ack);
+    assert_eq!(shop.publish(about("x")), Ok((3, false)));
+    assert_eq!(shop.topic().dropped, 0);
+}
+
+#[test]
+fn a_publish_can_expect_the_last_stored_message_of_its_subject() {
+    let mut shop = Shop::in_format(5, plain(), jetstream());
+    publish_all(&mut shop, &["x", "y", "x"]);
+    assert_eq!(shop.publish(after("x", 1)), Err(TopicErrorKind::WrongSequence(3)));
+    assert_eq!(shop.publish(after("z", 3)), Err(TopicErrorKind::WrongSequence(0)));
+    assert_eq!(shop.publish(after("y", 2)), Ok((4, false)));
+    shop.reload();
+    shop.apply(
+        TopicChange::Purge { topic: topic(), from: 3, before: Some(4), filter: None }.into(),
+    );
+    assert_eq!(shop.publish(after("x", 1)), Ok((5, false)));
+    assert_eq!(shop.publish(after("z", 0)), Ok((6, false)));
+}
+
+#[test]
+fn a_condition_and_what_follows_it_wait_for_the_index_of_subjects() {
+    let mut shop = large();
+    let ops = [after("rare", 0), about("y")].map(|one| TopicOp::Publish(Arc::new(one)));
+    assert_eq!(shop.apply(batch("shop", ops.to_vec())), Reply::Topics(Vec::new()));
+    assert_eq!(shop.topic().last_seq, 10_001);
+    assert_eq!(shop.publish(after("rare", 0)), Err(TopicErrorKind::WrongSequence(10_001)));
+}
+
+#[test]
+fn a_subscription_starts_with_what_was_the_last_of_each_subject() {
+    let mut shop = Shop::in_format(5, plain(), jetstream());
+    shop.apply(unsubscribe());
+    publish_all(&mut shop, &["x", "x", "y", "x", "z", "z", "y"]);
+    shop.apply(subscribe("shop", last_per_subject()));
+    assert_eq!((shop.worker().delivered_seq, shop.topic().backlog_of(shop.worker())), (3, 3));
+    publish_all(&mut shop, &["x", "x"]);
+    shop.reload();
+    let [first, ..] = shop.pull([4, 6, 7, 8, 9]);
+    shop.settle(first, Settlement::Ack);
+    assert_eq!(shop.worker().ack_floor().0, 1);
+
+    let mut shop = large();
+    shop.apply(subscribe("shop", last_per_subject()));
+    shop.pull([10_000, 10_001]);
+}
