@@ -32,7 +32,8 @@ EXCEPTIONS = {
     "is answered again, if the retention is interest, or if max_deliver is changed past it.",
     "passed-over": "Whether a new filter finds what the old one passed over depends, in "
     "nats-server, on whether a pull ended empty or half full.",
-    "below-floor": "nats-server ignores some answers to deliveries before an acknowledged one.",
+    "below-floor": "nats-server ignores some answers to deliveries before an acknowledged one, and "
+    "the removal of their messages.",
     "absent-message": "Deleting one is 10043 or 10057, by nats-server's kind of storage.",
     "needless-answer": "With ack_policy none, 2.9 confirms answers and 2.15 has no responder.",
     "removal-acks-all": "With ack_policy all, nats-server takes the removal of a pending message "
@@ -342,7 +343,16 @@ class Run:
             await asyncio.sleep(pause)
             pause = min(2 * pause, 0.2)
 
-    def removal_acks_others(self, seqs):
+    def is_below_floor(self, name, seq, count):
+        consumer = self.consumers[name]
+        delivery = int(self.peer.replies[name, seq, count].split(".")[-3])
+        is_below = delivery <= consumer.info["ack_floor"]["consumer_seq"]
+        return is_below and seq in consumer.pending and self.excepts("below-floor")
+
+    def miscounts_removal(self, seqs):
+        for name, consumer in self.consumers.items():
+            if any(self.is_below_floor(name, seq, 1) for seq in consumer.pending & seqs):
+                return True
         return self.excepts("removal-acks-all") and any(
             consumer.config["ack_policy"] == "all"
             and min(consumer.pending - seqs, default=self.last)
@@ -354,6 +364,12 @@ class Run:
         """A subject's messages, except for the newest `limit`."""
         seqs = [seq for seq, one in self.stored.items() if one == subject]
         return set(seqs[: max(len(seqs) - limit, 0)])
+
+    def dropped(self, config, added):
+        """The oldest messages, which `max_msgs` drops when so many are added."""
+        if "max_msgs" not in config or config.get("discard") == "new":
+            return set()
+        return set(list(self.stored)[: max(len(self.stored) + added - config["max_msgs"], 0)])
 
     def overtakes(self, seq):
         subject = self.stored.get(seq)
@@ -396,7 +412,7 @@ class Run:
             return
         if trimmed and "max_msgs_per_subject" not in old and self.excepts("old-first-limit"):
             return
-        if not self.removal_acks_others(trimmed):
+        if not self.miscounts_removal(trimmed | self.dropped(config, 0)):
             await self.put_stream("STREAM.UPDATE", config)
 
     async def delete(self):
@@ -407,7 +423,8 @@ class Run:
         if self.config is None:
             return
         limit = self.config.get("max_msgs_per_subject")
-        if limit and self.removal_acks_others(self.beyond(limit - 1, subject)):
+        replaced = self.beyond(limit - 1, subject) if limit else set()
+        if self.miscounts_removal(replaced or self.dropped(self.config, 1)):
             return
         body = b"step %d" % len(self.steps)
         is_interest = self.config.get("retention") == "interest"
@@ -433,7 +450,7 @@ class Run:
                 return {"error": (500, 10057)}
             return answer
 
-        if not self.removal_acks_others({seq}) and not self.overtakes(seq):
+        if not self.miscounts_removal({seq}) and not self.overtakes(seq):
             await self.same(call)
 
     async def purge(self, request):
@@ -445,7 +462,7 @@ class Run:
                     return
         if "filter" in request:
             seqs = {seq for seq, one in self.stored.items() if overlap(request["filter"], one)}
-            if any(self.removal_acks_others({seq}) for seq in seqs):
+            if any(self.miscounts_removal({seq}) for seq in seqs):
                 return
             request = request | {"filter": self.full(request["filter"])}
         for one in self.consumers.values():
@@ -628,9 +645,7 @@ class Run:
         is_removed = kind in ("ack", "term") and self.config.get("retention", "limits") != "limits"
         if is_removed and consumer.config["ack_policy"] == "explicit" and self.overtakes(seq):
             return
-        delivery = int(self.peer.replies[name, seq, count].split(".")[-3])
-        is_below = is_pending and delivery <= consumer.info["ack_floor"]["consumer_seq"]
-        if is_below and self.excepts("below-floor"):
+        if self.is_below_floor(name, seq, count):
             return
         await self.same(
             lambda server: server.request(server.replies[name, seq, count], ANSWERS[kind])

@@ -189,9 +189,10 @@ impl ApplyContext<'_> {
         use TopicErrorKind::{FullBytes, FullMessages, Quota};
         let id = &topic.id;
         let lag = || {
-            let lagging = topic
-                .lagging_subscription()
-                .filter(|_| self.state.has(Rule::LaggingSubscriptions))?;
+            if !self.state.has(Rule::LaggingSubscriptions) {
+                return None;
+            }
+            let lagging = topic.lagging_subscription()?;
             Some(if *by == id.project || *by == lagging.id.project {
                 topic.describe_lag(lagging)
             } else {

@@ -12,7 +12,7 @@ use crate::format::Rule;
 use crate::model::name::ProjectName;
 use crate::model::subject;
 use crate::model::time::{Millis, Timestamp};
-use crate::model::topic::{DeadCause, OnFull, StoredMessage, SubscriptionSpec};
+use crate::model::topic::{DeadCause, OnFull, SubscriptionSpec};
 use crate::model::work::WorkMeter;
 use crate::{HeldGaps, State, cost};
 
@@ -179,8 +179,12 @@ impl Subscription {
         } else if self.scanned < last_seq && !self.is_held(full) {
             self.active_at = now.clock;
             match all.range(self.scanned + 1..).next() {
-                Some((_, message)) if message.seq <= self.latest_until => {
-                    self.scan_if_last(message, subjects, all, now);
+                Some((_, message))
+                    if message.seq < self.latest_until
+                        && subjects.last(&message.content.subject, self.latest_until)
+                            > message.seq =>
+                {
+                    self.scanned = message.seq;
                 }
                 Some((_, message)) => self.scan(message, all, now),
                 None => self.scanned = last_seq,
@@ -189,24 +193,5 @@ impl Subscription {
             return false;
         }
         true
-    }
-
-    /// Leaves out a message unless it was the last of its subject at the subscription's start.
-    fn scan_if_last(
-        &mut self,
-        message: &StoredMessage,
-        subjects: &SubjectIndex,
-        all: &Messages,
-        now: TopicTime,
-    ) {
-        if self.delivered == 0 && self.open.is_empty() {
-            // As in nats-server, its position is just before its first message.
-            self.delivered_seq = message.seq - 1;
-        }
-        if subjects.last(&message.content.subject, self.latest_until) == message.seq {
-            self.scan(message, all, now);
-        } else {
-            self.scanned = message.seq;
-        }
     }
 }

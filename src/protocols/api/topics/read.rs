@@ -186,3 +186,91 @@ pub(super) async fn read_topic(
     );
     Ok(Indexed(view.applied_index, row))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::time::Millis;
+    use crate::model::topic::{Receipt, Settlement, SubscriptionId, TopicRight, TopicSpec};
+    use crate::state::topics::{PutMode, TopicChange, TopicOp};
+    use crate::state::{Command, Stamp, State};
+
+    const NOW: Timestamp = Timestamp(1);
+
+    fn project(name: &str) -> ProjectName {
+        name.parse().unwrap()
+    }
+
+    fn topic() -> TopicId {
+        TopicId::new(&project("shop"), "orders").unwrap()
+    }
+
+    fn put(topic: TopicId, spec: TopicSpec) -> TopicChange {
+        TopicChange::Put { topic, spec: spec.into(), mode: PutMode::Create }
+    }
+
+    fn subscribe(name: &str, spec: SubscriptionSpec) -> TopicChange {
+        let subscription = SubscriptionId::new(&project("shop"), name).unwrap();
+        let mode = PutMode::Create;
+        TopicChange::Subscribe { topic: topic(), subscription, spec: spec.into(), mode }
+    }
+
+    /// Publishes the first message, answers its delivery to `worker`, and pulls again.
+    fn deliver(answer: Settlement) -> TopicChange {
+        let pull = TopicOp::Pull { subscription: "worker".into(), count: 1, max_bytes: None };
+        let settle =
+            TopicOp::Settle("worker".into(), Receipt { seq: 1, delivery: 1, at: NOW }, answer);
+        let ops = vec![TopicOp::Publish(Default::default()), pull.clone(), settle, pull];
+        TopicChange::Batch { by: project("shop"), groups: vec![(topic(), ops)] }
+    }
+
+    fn has_warning(changes: &[TopicChange], viewer: &str, text: &str) -> bool {
+        let mut state = State::default();
+        let changes = changes.iter().cloned().map(Command::from);
+        let commands = std::iter::once(Command::RaiseFormat { format: 4 }).chain(changes);
+        for (index, command) in (1..).zip(commands) {
+            state.apply(Stamp { index, at: NOW }, &command.into()).reply.unwrap();
+        }
+        let scope = ProjectScope::Only([project(viewer)].into());
+        let row = topic_row(&state, state.topics().get(&topic()).unwrap(), &scope, NOW);
+        row.warnings.iter().any(|warning| warning.contains(text))
+    }
+
+    #[test]
+    fn a_filling_queue_names_the_lagging_subscription_to_those_who_may_see_it() {
+        for (max, viewer, expected) in [(1, "shop", true), (9, "shop", false), (1, "till", false)] {
+            let retention = TopicRetention::WorkQueue;
+            let spec =
+                TopicSpec { retention, max_messages: Some(max), ..TopicSpec::named("orders") };
+            let rights = [TopicRight::Publish].into();
+            let changes = [
+                put(topic(), spec),
+                put(TopicId::new(&project("till"), "own").unwrap(), TopicSpec::named("own")),
+                TopicChange::Grant { topic: topic(), to: project("till"), rights },
+                subscribe("worker", SubscriptionSpec::default()),
+                subscribe("idle", SubscriptionSpec::default()),
+                deliver(Settlement::Ack),
+            ];
+            assert_eq!(has_warning(&changes, viewer, "--as shop/idle"), expected, "{max} {viewer}");
+        }
+    }
+
+    #[test]
+    fn a_push_consumer_that_repeats_messages_with_a_limit_of_five_has_a_warning() {
+        let nack = Settlement::Nack { delay: Millis(0), reason: String::new() };
+        for (is_push, max_deliver, answer, expected) in [
+            (true, Some(5), nack.clone(), true),
+            (true, Some(5), Settlement::Ack, false),
+            (true, None, nack.clone(), false),
+            (false, Some(5), nack, false),
+        ] {
+            let mut spec = SubscriptionSpec { max_deliver, ..SubscriptionSpec::default() };
+            if is_push {
+                spec.metadata.insert(DELIVER_SUBJECT.to_owned(), "inbox".to_owned());
+            }
+            let create = put(topic(), TopicSpec::named("orders"));
+            let changes = [create, subscribe("worker", spec), deliver(answer)];
+            assert_eq!(has_warning(&changes, "shop", "max_deliver to -1"), expected, "{changes:?}");
+        }
+    }
+}

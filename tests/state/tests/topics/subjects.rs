@@ -61,10 +61,39 @@ fn a_publish_can_expect_the_last_stored_message_of_its_subject() {
 #[test]
 fn a_condition_and_what_follows_it_wait_for_the_index_of_subjects() {
     let mut shop = large();
-    let ops = [after("rare", 0), about("y")].map(|one| TopicOp::Publish(Arc::new(one)));
-    assert_eq!(shop.apply(batch("shop", ops.to_vec())), Reply::Topics(Vec::new()));
-    assert_eq!(shop.topic().last_seq, 10_001);
-    assert_eq!(shop.publish(after("rare", 0)), Err(TopicErrorKind::WrongSequence(10_001)));
+    let mut restored = Shop(shop.0.clone());
+    let messages = [about("y"), after("rare", 0), after("rare", 10_001), about("y")];
+    let ops = messages.map(|one| TopicOp::Publish(Arc::new(one)));
+    let mut results = Vec::new();
+    let mut entries = 0;
+    // As the queue of a server does, and without the backlog's help.
+    while results.len() < ops.len() {
+        entries += 1;
+        assert!(entries < 10, "the index makes no progress");
+        let rest = batch("shop", ops[results.len()..].to_vec());
+        restored.reload();
+        let [reply, other] = [&mut shop, &mut restored]
+            .map(|one| run(&mut one.0, [rest.clone()]).remove(0).reply.unwrap());
+        assert_eq!((&reply, shop.0.checksum()), (&other, restored.0.checksum()));
+        let Reply::Topics(applied) = reply else { panic!() };
+        results.extend(applied.into_iter().map(|one| one.map_err(|error| error.kind)));
+    }
+    assert!(entries > 1);
+    let stored = |seq| Ok(TopicOutcome::Published(PublishAck { seq, duplicate: false }));
+    let refused = Err(TopicErrorKind::WrongSequence(10_001));
+    assert_eq!(results, [stored(10_002), refused, stored(10_003), stored(10_004)]);
+}
+
+#[test]
+fn a_new_filter_finds_the_last_messages_that_the_first_one_has_passed_over() {
+    let filtered =
+        |filter: &str| SubscriptionSpec { filters: vec![filter.to_owned()], ..last_per_subject() };
+    let mut shop = Shop::in_format(5, plain(), jetstream());
+    shop.apply(unsubscribe());
+    publish_all(&mut shop, &["x", "x", "y", "y"]);
+    shop.apply(subscribe("shop", filtered("orders.y")));
+    shop.apply(subscribe("shop", filtered("orders.*")));
+    shop.pull([2, 4]);
 }
 
 #[test]
@@ -73,7 +102,7 @@ fn a_subscription_starts_with_what_was_the_last_of_each_subject() {
     shop.apply(unsubscribe());
     publish_all(&mut shop, &["x", "x", "y", "x", "z", "z", "y"]);
     shop.apply(subscribe("shop", last_per_subject()));
-    assert_eq!((shop.worker().delivered_seq, shop.topic().backlog_of(shop.worker())), (3, 3));
+    assert_eq!(shop.topic().backlog_of(shop.worker()), 3);
     publish_all(&mut shop, &["x", "x"]);
     shop.reload();
     let [first, ..] = shop.pull([4, 6, 7, 8, 9]);
