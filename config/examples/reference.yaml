@@ -307,6 +307,7 @@ trigger:                       # what starts runs, beside people; or a list
   # all_of: [load, check]      # with event, instead of job: when each has completed again
   # variable: settings/size    # when it is written
   # push: shop                 # for each new commit that this source applies
+  # paths: [src, go.mod]       # with push: only if it changes one of these files or directories
   # topic: shop/orders         # for each of its messages
   # webhook: true              # by programs: orch runs hook nightly
   splay: 5m                    # up to this much later, always the same for a job [0s]

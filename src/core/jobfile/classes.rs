@@ -169,7 +169,7 @@ const CLASSES_WITHOUT_OPTIONS: &[(&str, &str, KeyClass)] = &[
     ("steps", "warm", Bounded("containers of the project's steps with the same secrets")),
     ("steps.questions", "type default timeout", Harmless),
     ("steps.concurrency", "group max", Harmless),
-    ("trigger", "cron every from until zone splay missed event job all_of variable webhook inputs overlap pause_after", Harmless),
+    ("trigger", "cron every from until zone splay missed event job all_of variable webhook paths inputs overlap pause_after", Harmless),
     ("inputs", "type default choices", Harmless),
     ("on_failure.webhook", "secret", SECRETS),
     ("on_failure", "webhook", Needs(HostNetwork, "if the URL has a loopback address")),

@@ -187,6 +187,7 @@ pub(super) const TRIGGER: &[Key] = &[
     ),
     key("webhook", "true: programs start it; orch runs hook JOB prints the address and the secret"),
     key("push", "a source of the project; each new commit that it applies starts a run"),
+    key("paths", "push: only commits that change one of these files or directories [default: all]"),
     key("topic", "NAME or PROJECT/NAME; each of its messages starts a run"),
     key("pause_after", "pause it after this many failed runs in a row [default: never]"),
     key("inputs", "values for inputs; expressions can read trigger"),

@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 
 use crate::job::LONGEST_WINDOW;
 use crate::keys;
-use crate::limits::{PAUSE_AFTER_MAX, RUN_VALUES_MAX, TRIGGER_JOBS_MAX, TRIGGERS_MAX};
+use crate::limits::{
+    PAUSE_AFTER_MAX, RUN_VALUES_MAX, TRIGGER_JOBS_MAX, TRIGGER_PATHS_MAX, TRIGGERS_MAX,
+};
 use crate::model::expression::{LongNumbers, Value, text};
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{JobName, ProjectName};
@@ -342,7 +344,30 @@ fn trigger(
         fields.get("overlap").and_then(|item| read_enum(&item, &OverlapPolicy::NAMES, report));
     let pause_after =
         fields.get("pause_after").and_then(|item| item.number_u32(report, 1..=PAUSE_AFTER_MAX));
-    Some(Trigger { on, inputs, overlap: overlap.unwrap_or_default(), pause_after })
+    let paths = fields.get("paths").and_then(|item| push_paths(&item, &on, report));
+    let paths = paths.unwrap_or_default();
+    Some(Trigger { on, inputs, overlap: overlap.unwrap_or_default(), pause_after, paths })
+}
+
+fn push_paths(item: &Item<'_>, on: &TriggerEvent, report: &mut Diagnostics) -> Option<Vec<String>> {
+    if !matches!(on, TriggerEvent::Push(_)) {
+        item.invalid(report, "applies to push only; remove it, or set push");
+    }
+    let items = item.list_or_one(report, TRIGGER_PATHS_MAX, "a list of files and directories")?;
+    if items.is_empty() {
+        item.invalid(report, "is empty; name a file or directory, or remove it");
+    }
+    let read = |item: &Item<'_>| {
+        let text = item.text(report, "a file or directory")?;
+        let path = text.trim_start_matches("./").trim_matches('/');
+        if path.contains(['*', '?']) || path.starts_with('!') {
+            item.invalid(report, "is a pattern; name a file or directory, for example src");
+        } else if path.split('/').any(|part| matches!(part, "" | "." | "..")) {
+            item.invalid(report, "is not a path below the repository's root; use one such as src");
+        }
+        Some(path.to_owned())
+    };
+    Some(items.iter().filter_map(read).collect())
 }
 
 /// Reads `event` with its `job` or `all_of`.

@@ -86,6 +86,7 @@ impl JobSpec {
             || self.expose.values().any(|exposed| exposed.rules.needs_format_5())
             || self.all_tasks().any(|task| !task.options.secrets.inserts.is_empty())
             || self.all_tasks().flat_map(TaskSpec::checks).any(HealthCheck::needs_format_5)
+            || self.workflow.iter().flat_map(|one| &one.triggers).any(|one| !one.paths.is_empty())
     }
 
     /// Converts the persistent volumes of an app to those of release 0.3.0: one on each node.

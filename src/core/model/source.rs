@@ -188,6 +188,44 @@ pub struct OwnedItem {
     /// since.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_failed: bool,
+    /// Whether it is a service that may be scaled to zero, and has not run since it was changed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_untried: bool,
+    /// Whether it is `reverted` only because a retried run of an earlier commit has deployed it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_overridden: bool,
+}
+
+/// Digests of what decides whether a commit has an effect.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CommitInputs {
+    pub commit: String,
+    pub definitions: u64,
+    /// For each workflow whose push trigger has `paths`: of these files, and of the workflow.
+    pub paths: BTreeMap<JobName, u64>,
+}
+
+impl CommitInputs {
+    /// Combines the digests of definitions, in any order.
+    pub fn digest_of(definitions: impl Iterator<Item = u64>) -> u64 {
+        definitions.fold(0, u64::wrapping_add)
+    }
+}
+
+/// What a rollback keeps out.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RefusedRelease {
+    /// Those of the newest head that belongs to it.
+    pub inputs: CommitInputs,
+    /// Its workflows that a push starts and that deploy.
+    pub workflows: BTreeSet<JobName>,
+}
+
+/// The commit whose run has last set values in a job.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JobDeployer {
+    pub commit: String,
+    pub run_created: Timestamp,
 }
 
 /// Why a commit is refused.
@@ -310,6 +348,24 @@ pub struct AppliedCommit {
     /// then.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_values: bool,
+    /// See [`CommitInputs::paths`].
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub paths: BTreeMap<JobName, u64>,
+    /// The workflows in `pipeline` whose paths are unchanged, each with the commit whose run counts.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub inherited: BTreeMap<JobName, String>,
+}
+
+impl AppliedCommit {
+    /// The commit whose run of a workflow counts for this one, unless it gets a run of its own.
+    pub fn run_commit(&self, workflow: &JobName) -> &str {
+        self.inherited.get(workflow).unwrap_or(&self.commit.id)
+    }
+
+    /// Whether a workflow's run for a commit counts for this one.
+    pub fn counts_run(&self, workflow: &JobName, commit: &str) -> bool {
+        self.commit.id == commit || self.run_commit(workflow) == commit
+    }
 }
 
 /// The result of a workflow for a commit.

@@ -117,8 +117,9 @@ pub(super) async fn sync_source(
     Ok(change(&context, &caller, key, &id, SourceAction::Request(request)).await?)
 }
 
-/// Applies an earlier commit, and holds it until a newer one arrives. It also needs the permissions
-/// that the source has beyond the role `developer`, and with `prune` or `accept_empty` write:job.
+/// Applies an earlier commit, and holds it until a newer one has an effect. It also needs the
+/// permissions that the source has beyond the role `developer`, and with `prune` or `accept_empty`
+/// write:job.
 #[utoipa::path(
     post, path = "/v1/sources/{name}/rollback", tag = "sources",
     params(("name" = String, Path, description = "The source's name"), ProjectWrite, WriteHeaders),

@@ -12,11 +12,14 @@ use crate::limits::{JOB_FILE_BYTES_MAX, MESSAGE_BYTES_MAX, SOURCE_TEXT_BYTES_MAX
 use crate::model::certificate::RawBytes;
 use crate::model::name::JobName;
 use crate::model::secret::{SecretId, SecretVersion};
-use crate::model::source::{ItemKey, SourceCommit, SourceId, SourceSpec, SyncProblem, SyncRecord};
+use crate::model::source::{
+    CommitInputs, ItemKey, SourceCommit, SourceId, SourceSpec, SyncProblem, SyncRecord,
+};
+use crate::model::workflow::TriggerEvent;
 use crate::planner::sources::{preview_head, ref_names, soaked_commit};
 use crate::server::source_remote;
 use crate::state::State;
-use crate::state::sources::{ItemContent, ItemWrite, Source};
+use crate::state::sources::{ItemContent, ItemWrite, Source, WriteAction};
 
 /// What a commit defines below a source's path.
 #[derive(Debug, Default)]
@@ -34,6 +37,8 @@ pub(super) struct CommitContents {
     pub(super) foreign: Vec<String>,
     /// The first Compose file of each service.
     pub(super) applications: BTreeMap<JobName, String>,
+    /// None for a commit with problems.
+    pub(super) inputs: Option<Arc<CommitInputs>>,
 }
 
 impl CommitContents {
@@ -207,6 +212,7 @@ fn read(state: &State, checkout: &Checkout, id: &SourceId, spec: &SourceSpec) ->
             contents.warnings = files.warnings.into_iter().map(describe).collect();
             (contents.unread, contents.foreign) = (files.unread, files.foreign);
             contents.applications = files.applications;
+            read_inputs(state, checkout, id, &mut contents);
         }
         Err(problems) => {
             for files::FileProblem { file, line, column, message, .. } in problems {
@@ -215,6 +221,46 @@ fn read(state: &State, checkout: &Checkout, id: &SourceId, spec: &SourceSpec) ->
         }
     }
     contents
+}
+
+/// A workflow whose `paths` can't be read gets no digest, and so starts for each commit.
+fn read_inputs(state: &State, checkout: &Checkout, id: &SourceId, contents: &mut CommitContents) {
+    let mut jobs = BTreeMap::new();
+    for name in state.push_workflows(id) {
+        jobs.extend(state.job(&id.job(&name)).map(|job| (name.clone(), job.spec().clone())));
+    }
+    for write in &contents.wanted {
+        if let WriteAction::Put(ItemContent::Job(spec)) = &write.action {
+            jobs.insert(spec.name.clone(), spec.clone());
+        }
+    }
+    let push = TriggerEvent::Push(id.name.clone());
+    let mut paths = BTreeMap::new();
+    for (name, spec) in jobs {
+        let mut triggers = spec.workflow.iter().flat_map(|workflow| &workflow.triggers);
+        let Some(trigger) = triggers.find(|one| one.on == push && !one.paths.is_empty()) else {
+            continue;
+        };
+        let mut text = Some(ItemContent::Job(spec.clone()).digest().to_string());
+        for path in &trigger.paths {
+            let why = match checkout.object_id(path) {
+                Ok(Some(object)) => {
+                    text = text.map(|text| format!("{text} {path} {object}"));
+                    continue;
+                }
+                Ok(None) => format!("the commit has no {path}; begin at the repository's root"),
+                Err(error) => {
+                    text = None;
+                    format!("each commit starts a run, since {error}")
+                }
+            };
+            contents.warnings.push(describe(format!("job {name}: trigger.paths: {why}")));
+        }
+        paths.extend(text.map(|text| (name.clone(), SyncRecord::file_hash(&text))));
+    }
+    let definitions = CommitInputs::digest_of(contents.wanted.iter().map(|write| write.digest));
+    let commit = contents.commit.id.clone();
+    contents.inputs = Some(Arc::new(CommitInputs { commit, definitions, paths }));
 }
 
 #[cfg(test)]

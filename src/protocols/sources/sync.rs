@@ -142,6 +142,13 @@ impl SyncLoop {
         let mut contents = Arc::new(CommitContents { commit: unread, ..CommitContents::default() });
         let prepare = async {
             contents = cache.get(worker, source, commit).await?;
+            if let Some(inputs) = &contents.inputs
+                && source.head.as_deref() == Some(commit)
+                && source.inputs.as_ref() != Some(inputs)
+                && worker.state().has(Rule::CommitEffects)
+            {
+                worker.step(source, SyncStep::Read(inputs.clone())).await?;
+            }
             previews::copy_secrets(worker, source).await?;
             plan_with_scans(worker, &contents).await
         };
@@ -156,7 +163,12 @@ impl SyncLoop {
         let decision = wait_for_work(&state, &worker.id, source, writes, now);
         let format = state.format();
         let number = state.number_after(source.last_sync());
+        // The release is judged by how it is left, and the fetch may have taken long.
+        let health = health_step(&state, &worker.id, now);
         drop(state);
+        if let Some(step) = health {
+            worker.step(source, step).await?;
+        }
         match decision {
             WorkDecision::Wait(None) => return Ok(SyncState::Running),
             WorkDecision::Wait(Some(step)) => {

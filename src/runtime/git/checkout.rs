@@ -22,13 +22,15 @@ use crate::{AllowedSigners, Commit, GitError, ObjectId, ObjectKind};
 type GitTree = BTreeMap<Vec<u8>, TreeEntry>;
 
 enum TreeEntry {
-    Directory(GitTree),
+    Directory(GitTree, ObjectId),
     File {
+        id: ObjectId,
         data: Bytes,
         is_executable: bool,
     },
     /// A file above `bytes_max`, whose contents the server has left out.
     LargeFile {
+        id: ObjectId,
         bytes_max: usize,
         is_executable: bool,
     },
@@ -126,6 +128,21 @@ impl Checkout {
         )
     }
 
+    /// The ID of the file or directory at a path, which changes with any of its contents.
+    ///
+    /// # Errors
+    /// The path leads out of the repository, into a submodule or into a loop.
+    pub fn object_id(&self, path: &str) -> Result<Option<ObjectId>, GitError> {
+        Ok(match self.entry(path)? {
+            Some(
+                TreeEntry::Directory(_, id)
+                | TreeEntry::File { id, .. }
+                | TreeEntry::LargeFile { id, .. },
+            ) => Some(*id),
+            _ => None,
+        })
+    }
+
     fn entry(&self, path: &str) -> Result<Option<&TreeEntry>, GitError> {
         Ok(self.resolve(path)?.and_then(|mut found| found.pop()).map(|(_, entry)| entry))
     }
@@ -157,7 +174,7 @@ impl Checkout {
                 entries += 1;
                 check_bounds(entries, above.len() - 1, path.len())?;
                 let inner = match entry {
-                    TreeEntry::Directory(inner) => Some(inner),
+                    TreeEntry::Directory(inner, _) => Some(inner),
                     TreeEntry::Link(_) => {
                         self.resolve(&path).ok().flatten().and_then(|to| self.directory(&to))
                     }
@@ -201,7 +218,7 @@ impl Checkout {
             header.set_size(0);
             header.set_mode(0o755);
             match entry {
-                TreeEntry::File { data, is_executable } => {
+                TreeEntry::File { data, is_executable, .. } => {
                     header.set_entry_type(EntryType::Regular);
                     header.set_mode(if *is_executable { 0o755 } else { 0o644 });
                     header.set_size(data.len() as u64);
@@ -214,12 +231,12 @@ impl Checkout {
                     header.set_entry_type(EntryType::Symlink);
                     archive.append_link(&mut header, &path, OsStr::from_bytes(target))?;
                 }
-                TreeEntry::Directory(_) | TreeEntry::Submodule => {
+                TreeEntry::Directory(..) | TreeEntry::Submodule => {
                     header.set_entry_type(EntryType::Directory);
                     archive.append_data(&mut header, &path, io::empty())?;
                 }
             }
-            if let TreeEntry::Directory(inner) = entry {
+            if let TreeEntry::Directory(inner, _) = entry {
                 self.append(archive, &path, inner)?;
             }
         }
@@ -229,7 +246,7 @@ impl Checkout {
     fn directory<'a>(&'a self, path: &[(&'a [u8], &'a TreeEntry)]) -> Option<&'a GitTree> {
         match path.last().copied() {
             None => Some(self.root.as_ref()),
-            Some((_, TreeEntry::Directory(tree))) => Some(tree),
+            Some((_, TreeEntry::Directory(tree, _))) => Some(tree),
             Some(_) => None,
         }
     }
@@ -316,14 +333,18 @@ impl TreeReader {
             let mode = u32::from_str_radix(mode, 8).map_err(|_| MALFORMED)?;
             let is_executable = mode & 0o100 != 0;
             let entry = match mode >> 12 {
-                0o04 => TreeEntry::Directory(self.tree(id, depth + 1, prefix + name.len() + 1)?),
+                0o04 => {
+                    TreeEntry::Directory(self.tree(id, depth + 1, prefix + name.len() + 1)?, id)
+                }
                 0o10 => match self.filter {
                     Some(bytes_max) if !self.objects.contains_key(&id) => {
-                        TreeEntry::LargeFile { bytes_max, is_executable }
+                        TreeEntry::LargeFile { id, bytes_max, is_executable }
                     }
-                    _ => {
-                        TreeEntry::File { data: self.object(id, ObjectKind::Blob)?, is_executable }
-                    }
+                    _ => TreeEntry::File {
+                        id,
+                        data: self.object(id, ObjectKind::Blob)?,
+                        is_executable,
+                    },
                 },
                 0o12 => {
                     let target = self.object(id, ObjectKind::Blob)?;

@@ -105,7 +105,10 @@ fn sync_condition(
     } else if let ReleaseProgress::Running(what) | ReleaseProgress::Waiting(what) = &work {
         (SourceRowState::Deploying, format!("commit {target} is applied; {what}"))
     } else if source.hold.is_some() {
-        (SourceRowState::Held, format!("rolled back to commit {target} until a newer one arrives"))
+        (
+            SourceRowState::Held,
+            format!("rolled back to commit {target} until a commit has an effect, or: {sync}"),
+        )
     } else {
         (SourceRowState::Synced, format!("commit {target} is applied"))
     }

@@ -68,6 +68,32 @@ fn a_rollback_holds_until_a_newer_commit_and_needs_its_commit() {
 }
 
 #[test]
+fn only_a_change_of_its_paths_starts_a_pipeline_and_ends_a_hold() {
+    let shop = Fixture::new(Cluster::start(1));
+    let ci = "{ job: ci, trigger: { push: shop, paths: code }, \
+              steps: { it: { job: web, set: { image: 'app:${{ trigger.commit }}' } } } }";
+    let expect_image = |commit: &str| contains(&shop.job("web")["spec"], &format!("app:{commit}"));
+    shop.git.commit("Pipeline", &[("ci.yaml", ci), ("code/main.c", "1")]);
+    let first = shop.start_web(0, "");
+    let second = shop.git.commit("Code", &[("code/main.c", "2")]);
+    shop.push("synced");
+    shop.git.commit("Notes", &[("README", "1")]);
+    shop.push("synced");
+    expect_image(&second);
+
+    shop.orch("source rollback shop").ok();
+    let notes = shop.git.commit("Notes", &[("README", "2")]);
+    shop.poll("shop");
+    shop.wait_for("shop", "its sync", |status| status["history"][0]["commit"]["id"] == notes);
+    shop.wait("shop", "held", &first);
+    expect_image(&first);
+
+    let fix = shop.git.commit("Fix", &[("code/main.c", "3")]);
+    shop.push("synced");
+    expect_image(&fix);
+}
+
+#[test]
 fn a_poll_without_a_change_is_one_request_and_no_log_entry() {
     let shop = Fixture::new(Cluster::start(1));
     shop.start_web(0, "--every 1s");

@@ -149,6 +149,7 @@ pub(super) fn later_commands() -> Vec<Command> {
         Command::ResumeRestore,
         SecretChange::RemoveUnchanged { id: secret("login", "shop"), version: 1 }.into(),
         super::sources::leave(),
+        super::sources::read_head(),
         VolumeChange::NodesConfirmed.into(),
         VolumeChange::Chosen(crate::state::volumes::CopyChoice {
             project: Default::default(),

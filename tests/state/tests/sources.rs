@@ -48,6 +48,12 @@ pub(super) fn leave() -> Command {
     SourceAction::Step(SyncFence { term: 1, epoch: 3 }, SyncStep::Write(1, vec![write])).on(&source)
 }
 
+/// Records what a head contains.
+pub(super) fn read_head() -> Command {
+    let source = SourceId::parse_relative(&Default::default(), "shop").unwrap();
+    SourceAction::Step(SyncFence { term: 1, epoch: 3 }, SyncStep::Read(Arc::default())).on(&source)
+}
+
 pub(super) fn arb_change() -> impl Strategy<Value = Command> {
     (1..20_u64, 0..11_usize)
         .prop_map(|(epoch, which)| [changes(epoch), later_changes(epoch)].concat().remove(which))

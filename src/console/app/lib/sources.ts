@@ -64,7 +64,7 @@ export function rollback(of: Source, to: string): Action {
   return {
     title: `Roll back to ${to}`,
     confirm: 'Roll back',
-    text: 'Applies this commit, and holds it until a newer one arrives. Data in volumes is not rolled back.',
+    text: 'Applies this commit, and holds it until a newer one has an effect. Data in volumes is not rolled back.',
     needs: 'control:job',
     command: () => `orch source rollback ${sourceName(of)} --to ${to}`,
     run: () => post(of, 'rollback', { to }),

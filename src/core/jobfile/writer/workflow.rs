@@ -94,6 +94,7 @@ fn trigger(trigger: &Trigger) -> Value {
         TriggerEvent::Topic(topic) => put(&mut map, "topic", json!(topic.to_string())),
         TriggerEvent::Webhook => put(&mut map, "webhook", json!(true)),
     }
+    put_unless_empty(&mut map, "paths", json!(trigger.paths));
     put_unless_empty(&mut map, "inputs", json!(trigger.inputs));
     put_unless_empty(&mut map, "pause_after", json!(trigger.pause_after));
     if trigger.overlap != OverlapPolicy::default() {

@@ -186,6 +186,8 @@ pub const COST_ROWS_KEPT: usize = 50_000;
 pub const TRIGGERS_MAX: usize = 32;
 /// Jobs in `all_of` of a trigger.
 pub const TRIGGER_JOBS_MAX: usize = 64;
+/// Files and directories in `paths` of a trigger.
+pub const TRIGGER_PATHS_MAX: usize = 64;
 /// The shortest period of a trigger's `every`, in milliseconds.
 pub const PERIOD_MS_MIN: u64 = 1000;
 /// The longest `splay` of a trigger, in milliseconds.

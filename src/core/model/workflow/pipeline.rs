@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{JobStep, TriggerEvent, Workflow};
+use super::{JobStep, StepAction, TriggerEvent, Workflow};
 use crate::model::expression::Value;
 use crate::model::job::{JobSpec, TaskRuntime};
 use crate::model::name::SourceName;
@@ -17,6 +17,14 @@ impl Workflow {
     pub fn push_sources(&self) -> impl Iterator<Item = &SourceName> {
         self.triggers.iter().filter_map(|trigger| match &trigger.on {
             TriggerEvent::Push(source) => Some(source),
+            _ => None,
+        })
+    }
+
+    /// The steps that start a job.
+    pub fn job_steps(&self) -> impl Iterator<Item = &JobStep> {
+        self.steps.iter().filter_map(|step| match &step.action {
+            StepAction::Job(step) => Some(step),
             _ => None,
         })
     }
@@ -36,6 +44,20 @@ impl JobSpec {
 }
 
 impl JobStep {
+    /// Whether it changes what its job runs, unless that is a workflow.
+    pub fn deploys(&self) -> bool {
+        self.set.keys().any(|key| key != "replicas")
+    }
+
+    /// Whether it starts the job of `other`, and sets all that `other` sets.
+    pub fn covers(&self, other: &Self) -> bool {
+        self.job == other.job
+            && other.set.iter().all(|(key, value)| match value {
+                Value::Map(names) => names.keys().all(|name| self.sets_variable(name)),
+                _ => self.set.contains_key(key),
+            })
+    }
+
     fn sets_variable(&self, name: &str) -> bool {
         matches!(self.set.get("environment"), Some(Value::Map(all)) if all.contains_key(name))
     }

@@ -24,6 +24,9 @@ pub struct Trigger {
     /// The number of the trigger's runs that have to fail in a row for it to be paused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pause_after: Option<u32>,
+    /// The files and directories of which a push has to change one; empty: each push counts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub paths: Vec<String>,
 }
 
 impl Trigger {

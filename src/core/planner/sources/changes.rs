@@ -12,8 +12,8 @@ use crate::model::dependency::{DependencyCondition, topological_ranks};
 use crate::model::job::JobKind;
 use crate::model::privileges::host_privileges;
 use crate::model::release::RemovalCause;
-use crate::model::source::{ItemKey, SourceId};
-use crate::model::workflow::{JobStep, StepAction};
+use crate::model::source::{CommitInputs, ItemKey, SourceId};
+use crate::model::workflow::JobStep;
 use crate::state::format::Rule;
 use crate::state::releases::ReleasedJobStatus;
 use crate::state::sources::{ItemContent, ItemWrite, Source, WriteAction};
@@ -35,9 +35,16 @@ pub fn changes(
     commit: &str,
     wanted: &[ItemWrite],
 ) -> SyncChanges {
+    let digest = CommitInputs::digest_of(wanted.iter().map(|write| write.digest));
+    let has_effect =
+        !state.has(Rule::CommitEffects) || state.has_effect(id, source, commit, digest);
+    let may_end_hold = source.may_end_hold(commit);
+    if may_end_hold && !has_effect {
+        return SyncChanges { writes: Vec::new(), blocked: false };
+    }
     let is_due = |write: &&ItemWrite| match source.items.get(&write.key) {
         Some(item) if item.digest == write.digest && !item.orphaned => match &item.reverted {
-            Some(at) => at != commit || source.request.is_some(),
+            Some(at) => (at != commit && has_effect) || source.request.is_some(),
             None => item.drift.is_some(),
         },
         _ => true,
@@ -111,6 +118,11 @@ pub fn changes(
     }
     // Successors are stored with the knowledge of what leaves.
     first.append(&mut writes);
+    if may_end_hold && first.is_empty() {
+        // The commit has the definitions that run, as after a revert in Git. A write ends the hold.
+        let claim = |write: &ItemWrite| ItemWrite { action: WriteAction::Claim, ..write.clone() };
+        first.extend(wanted.first().map(claim));
+    }
     SyncChanges { writes: first, blocked }
 }
 
@@ -227,8 +239,5 @@ fn job_steps(wanted: &[ItemWrite]) -> impl Iterator<Item = &JobStep> {
         WriteAction::Put(ItemContent::Job(other)) => other.workflow.as_ref(),
         _ => None,
     });
-    workflows.flat_map(|workflow| &workflow.steps).filter_map(|step| match &step.action {
-        StepAction::Job(step) => Some(step),
-        _ => None,
-    })
+    workflows.flat_map(|workflow| workflow.job_steps())
 }

@@ -33,10 +33,17 @@ pub fn job_health(state: &State, id: &JobId, now: Timestamp) -> Option<SourceHea
     let job = state.job(id)?;
     let status = state.latest_deployment(job).map(|latest| latest.status);
     let replicas = || state.live_of(id).filter(|alloc| alloc.is_active());
+    let is_untried = || {
+        let owner = state.sources().owner(&id.project, &ItemKey::Job(id.name.clone()));
+        owner.is_some_and(|(_, item)| item.is_untried)
+    };
     Some(match job.kind() {
         _ if job.outcome == Some(JobOutcome::Complete) => SourceHealth::Healthy,
         _ if !job.active() => SourceHealth::Degraded,
         JobKind::Batch { .. } => SourceHealth::Progressing,
+        JobKind::Service { replicas: 0 } if job.replicas_owned() && is_untried() => {
+            SourceHealth::Progressing
+        }
         JobKind::Workflow | JobKind::Framework | JobKind::Service { replicas: 0 } => {
             SourceHealth::Healthy
         }
@@ -73,8 +80,10 @@ pub fn health_step(state: &State, id: &SourceId, now: Timestamp) -> Option<SyncS
     let commit = source.synced()?;
     let known = source.applied.last()?.healthy_since.is_some();
     let is_healthy = source.items.values().all(|item| item.drift.is_none())
-        && health(state, id, source, now) == SourceHealth::Healthy;
-    (is_healthy != known).then(|| SyncStep::Health(commit.to_owned(), is_healthy))
+        && health(state, id, source, now) == SourceHealth::Healthy
+        && !(is_awaited(state, id, commit) && has_idle_change(state, id, source));
+    let is_due = is_healthy != known || !state.newly_tried(id, source).is_empty();
+    is_due.then(|| SyncStep::Health(commit.to_owned(), is_healthy))
 }
 
 /// The step with which a new leader restarts a soak that another source waits for: nobody may have
@@ -82,9 +91,27 @@ pub fn health_step(state: &State, id: &SourceId, now: Timestamp) -> Option<SyncS
 pub fn soak_restart(state: &State, id: &SourceId) -> Option<SyncStep> {
     let source = state.sources().get(id)?;
     let commit = source.applied.last()?.healthy_since.and(source.synced())?;
+    is_awaited(state, id, commit).then(|| SyncStep::Health(commit.to_owned(), false))
+}
+
+/// Whether the release has changed a service that was scaled to zero, and so can't soak.
+fn has_idle_change(state: &State, id: &SourceId, source: &Source) -> bool {
+    let release = source.current_release();
+    let is_own = |commit: &str| release.iter().any(|one| one.commit.id == commit);
+    source.declared_jobs().any(|name| {
+        let Some(job) = state.job(&id.job(name)) else { return false };
+        let mut written = job.versions.iter().filter_map(|version| version.commit.as_ref());
+        job.replicas_owned()
+            && job.kind() == JobKind::Service { replicas: 0 }
+            && (written.any(|commit| is_own(&commit.id))
+                || source.deployers.get(name).is_some_and(|last| is_own(&last.commit)))
+    })
+}
+
+/// Whether another source waits for a commit to soak.
+fn is_awaited(state: &State, id: &SourceId, commit: &str) -> bool {
     let waits = |other: &Source| {
         other.spec.after.as_ref() == Some(id) && other.head.as_deref() != Some(commit)
     };
-    let is_awaited = state.sources().all().any(|(_, other)| waits(other));
-    is_awaited.then(|| SyncStep::Health(commit.to_owned(), false))
+    state.sources().all().any(|(_, other)| waits(other))
 }

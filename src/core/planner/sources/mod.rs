@@ -17,7 +17,7 @@ pub use self::next::{NextSync, is_repeated_failure, next_sync, observation, soak
 pub use self::previews::{
     branches_step, next_preview_step, preview_head, preview_revocations, ref_names,
 };
-pub use self::removals::{due_pruning, is_removal_overdue, removal_notice};
+pub use self::removals::{due_pruning, is_failing_successor, is_removal_overdue, removal_notice};
 pub use self::work::{
     ReleaseProgress, WorkDecision, ended_wait, is_waiting, progress, wait_for_work,
 };

@@ -30,7 +30,7 @@ pub fn next_sync(
         return NextSync::Idle;
     }
     let inactive = state.inactive_block(&id.project);
-    let is_held = source.hold.is_some();
+    let is_held = source.held().is_some();
     let error = if is_held { None } else { source.error.as_ref() };
     if let Some(request) = &source.request {
         let obstacle = inactive

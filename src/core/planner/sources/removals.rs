@@ -2,6 +2,7 @@
 //! the commit can't start beside it.
 
 use super::work::{ReleaseProgress, work_progress};
+use crate::dependencies::blocked_by;
 use crate::model::name::{JobId, JobName};
 use crate::model::release::RemovalCause;
 use crate::model::source::{ItemKey, OwnedItem, SourceId};
@@ -118,6 +119,15 @@ pub fn removal_notice(state: &State, id: &SourceId, source: &Source) -> Option<S
         shown.join(" "),
         id.project
     ))
+}
+
+/// Whether a job crashes or can't start, after its source has stopped a service to make way.
+pub fn is_failing_successor(state: &State, id: &JobId, now: Timestamp) -> bool {
+    let Some((_, source)) = state.sources().pruning_owner(id) else { return false };
+    source.leaving.values().flatten().any(|cause| *cause != RemovalCause::NeverUp)
+        && state.job(id).is_some_and(|job| {
+            job.ongoing_incident(now).is_some() || blocked_by(state, job).is_some()
+        })
 }
 
 /// Whether a job has waited too long for its removal.

@@ -1,12 +1,14 @@
 //! Batch jobs and runs: those that a commit has started, and those that the next one would cut off.
 
 use super::removals::{readiness, removal_notice};
+use crate::dependencies::{Blocker, blocked_by};
 use crate::limits::SYNC_WRITES_MAX;
 use crate::model::allocation::AllocStatus;
+use crate::model::deployment::DeploymentStatus;
 use crate::model::job::JobKind;
 use crate::model::name::{JobId, JobName};
 use crate::model::run::RunId;
-use crate::model::source::{ItemKey, OwnedItem, PipelineResult, SourceId};
+use crate::model::source::{AppliedCommit, ItemKey, OwnedItem, PipelineResult, SourceId};
 use crate::model::time::Timestamp;
 use crate::model::workflow::StepAction;
 use crate::state::format::Rule;
@@ -53,12 +55,13 @@ fn is_held(run: &Run) -> bool {
 fn run_progress(
     state: &State,
     id: &JobId,
-    commit: &str,
+    applied: &AppliedCommit,
     result: PipelineResult,
 ) -> ReleaseProgress {
     let remedy = || format!("orch runs start {} -p {}", id.name, id.project);
     let is_gone = state.job(id).is_none_or(|job| !job.active() || job.spec().workflow.is_none());
-    match (result, state.active_runs_for(id, commit).last()) {
+    let own = state.active_runs_for(id, &applied.commit.id).last();
+    match (result, own.or_else(|| state.active_runs_for(id, applied.run_commit(&id.name)).last())) {
         (PipelineResult::Succeeded, _) => ReleaseProgress::Done,
         (_, Some(run)) if is_held(run) => {
             ReleaseProgress::Waiting(format!("run {} is paused, or waits at a gate", run.id))
@@ -100,9 +103,37 @@ pub(super) fn work_progress(state: &State, id: &SourceId, source: &Source) -> Re
     let applied = if source.complete { source.applied.last() } else { None };
     let runs = applied.into_iter().flat_map(|last| {
         let all = last.pipeline.iter();
-        all.map(|(name, result)| run_progress(state, &id.job(name), &last.commit.id, *result))
+        all.map(|(name, result)| run_progress(state, &id.job(name), last, *result))
     });
-    batch.chain(runs).max().unwrap_or(ReleaseProgress::Done)
+    let work = batch.chain(runs).max().unwrap_or(ReleaseProgress::Done);
+    if matches!(work, ReleaseProgress::Failed(_)) {
+        return work;
+    }
+    let as_written = source.items.iter().filter(|(_, item)| !item.orphaned && item.drift.is_none());
+    let mut names = as_written.filter_map(|(key, _)| key.job_name());
+    names.find_map(|name| start_failure(state, &id.job(name))).map_or(work, ReleaseProgress::Failed)
+}
+
+/// Why the current version of a job will not run without an operator.
+fn start_failure(state: &State, id: &JobId) -> Option<String> {
+    let job = state.job(id).filter(|job| job.active() && job.kind() != JobKind::Workflow)?;
+    let name = &id.name;
+    let is_idle = job.kind() == JobKind::Service { replicas: 0 }
+        && job.stable.is_some_and(|stable| job.runs_current(stable));
+    if !is_idle && let Some((other, blocker)) = blocked_by(state, job) {
+        let how = match blocker {
+            Blocker::Missing => "does not exist",
+            Blocker::Stopped => "is stopped",
+            Blocker::ScaledToZero => "has no replicas",
+            Blocker::Failed => "has failed",
+            Blocker::NeverCompletes => "never completes",
+        };
+        let other = other.relative_to(&id.project);
+        return Some(format!("job {name} waits for {other}, which {how}; fix that, or depends_on"));
+    }
+    let latest = state.latest_deployment(job)?;
+    (latest.status == DeploymentStatus::Failed && job.runs_current(latest.version))
+        .then(|| format!("job {name} has failed to deploy; push a fix, or see: orch status {id}"))
 }
 
 fn has_runs(state: &State, id: &JobId) -> bool {

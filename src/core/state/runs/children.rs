@@ -158,7 +158,9 @@ impl ApplyContext<'_> {
             None => self
                 .in_scope(run, Some((index, at)), |scope| set::evaluate_set(step, scope))
                 .map_err(invalid)
-                .and_then(|set| self.start_job(run, &child, set)),
+                .and_then(|set| {
+                    self.start_in_order(run, step, |context| context.start_job(run, &child, set))
+                }),
         };
         self.trace = outer;
         let number = match started {

@@ -1,13 +1,13 @@
 //! The commit of a run. It is chosen once and kept in the run's `trigger`, so that all steps, retries
 //! and the runs that it starts have the same.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Run, TriggerKey};
 use crate::limits::PROJECT_SOURCES_MAX;
 use crate::model::expression::Value;
 use crate::model::job::JobSpec;
-use crate::model::name::JobId;
+use crate::model::name::{JobId, JobName};
 use crate::model::run::RunId;
 use crate::model::source::{ItemKey, SourceCommit, SourceId};
 use crate::model::workflow::COMMIT_FIELDS;
@@ -50,11 +50,23 @@ impl State {
 }
 
 impl ApplyContext<'_> {
-    /// Queues the runs for a commit that a source has applied.
-    pub(crate) fn queue_push(&mut self, id: &SourceId, source: &Source, commit: &SourceCommit) {
+    /// Queues the runs for a commit that a source has applied, except those of the `skipped` workflows.
+    pub(crate) fn queue_push(
+        &mut self,
+        id: &SourceId,
+        source: &Source,
+        commit: &SourceCommit,
+        skipped: &BTreeSet<JobName>,
+    ) {
         let mut details = fields(id, source, commit);
         details.insert("kind".to_owned(), "push".into());
-        self.queue_triggers(TriggerKey::Push(id.clone()), details, 0);
+        let key = TriggerKey::Push(id.clone());
+        if skipped.is_empty() {
+            return self.queue_triggers(key, details, 0);
+        }
+        let mut triggers = self.state.runs.listeners(&key);
+        triggers.retain(|(job, _)| !skipped.contains(&job.name));
+        self.defer(FollowUp::Happened { source: key, details, depth: 0, triggers: Some(triggers) });
     }
 
     /// Whether some of those are in the backlog. The next sync could change their workflows.

@@ -115,6 +115,7 @@ impl ApplyContext<'_> {
         run.ended_at = None;
         run.reason = Reason::NONE;
         run.outputs.clear();
+        self.note_retry(&run, by);
         self.wait_for_group(&mut run);
         self.wake_children(&run);
         let names: Vec<_> = first.iter().map(|index| run.label(*index, 0)).collect();

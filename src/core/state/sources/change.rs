@@ -11,8 +11,8 @@ use crate::model::job::JobSpec;
 use crate::model::quota::Measure;
 use crate::model::role::{RoleBinding, Subject};
 use crate::model::source::{
-    SourceCommit, SourceEvent, SourceId, SourceReport, SourceSpec, SourceSuspension, SyncRequest,
-    short_commit,
+    AppliedCommit, SourceCommit, SourceEvent, SourceId, SourceReport, SourceSpec, SourceSuspension,
+    SyncRequest, short_commit,
 };
 use crate::model::work;
 use crate::roles::RoleChange;
@@ -42,6 +42,7 @@ impl Change for SourceChange {
             SourceAction::Request(SyncRequest { accept_empty: true, .. })
             | SourceAction::Rollback { accept_empty: true, .. } => Rule::AcceptedEmptyVolumes,
             SourceAction::Rollback { prune: true, .. } => Rule::JobReleases,
+            SourceAction::Step(_, SyncStep::Read(_)) => Rule::CommitEffects,
             SourceAction::Step(_, SyncStep::Wait(_)) => Rule::WaitingSyncs,
             SourceAction::Step(_, SyncStep::Revoke(_)) => Rule::SourceMakers,
             SourceAction::Step(_, SyncStep::Record(record)) if record.files.is_some() => {
@@ -138,8 +139,10 @@ impl ApplyContext<'_> {
                 self.request_sync(id, &mut source, request, "sync");
             }
             SourceAction::Rollback { by, to, prune, accept_empty } => {
-                let needs_healthy = self.state.has(Rule::Releases);
-                let commit = rollback_target(id, &source, to.as_deref(), needs_healthy)?;
+                let commit = rollback_target(self.state, id, &source, to.as_deref())?;
+                if self.state.has(Rule::CommitEffects) {
+                    source.refused = self.refuse_head(id, &source, &commit);
+                }
                 let release = source.current_release();
                 if release.iter().all(|one| one.commit.id != commit) {
                     let first = source.applied.len() - release.len();
@@ -298,10 +301,10 @@ pub(super) fn push_bounded<T>(list: &mut Vec<T>, item: T) {
 }
 
 fn rollback_target(
+    state: &State,
     id: &SourceId,
     source: &Source,
     to: Option<&str>,
-    needs_healthy: bool,
 ) -> Result<String, Rejected> {
     let newest_first = source.applied.iter().rev();
     let status = id.command("status");
@@ -318,8 +321,13 @@ fn rollback_target(
     let current = source.current.as_ref().map(|commit| &commit.id);
     let earlier = newest_first.skip(source.current_release().len());
     let earlier = earlier.filter(|one| !one.rolled_back && Some(&one.commit.id) != current);
-    match earlier.min_by_key(|one| !one.was_healthy) {
-        Some(found) if found.was_healthy || !needs_healthy => Ok(found.commit.id.clone()),
+    let is_healthy = |one: &AppliedCommit| {
+        if state.has(Rule::CommitEffects) { one.healthy_for.is_some() } else { one.was_healthy }
+    };
+    match earlier.min_by_key(|one| !is_healthy(one)) {
+        Some(found) if is_healthy(found) || !state.has(Rule::Releases) => {
+            Ok(found.commit.id.clone())
+        }
         Some(_) => Err(conflict(format!(
             "no earlier commit of source {id} was healthy; name one with --to, from: {status}"
         ))),

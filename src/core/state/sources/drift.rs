@@ -13,7 +13,7 @@ use crate::model::job::JobKind;
 use crate::model::name::{JobId, ProjectName};
 use crate::model::source::{ItemKey, OwnedItem, SourceEvent, SourceId};
 use crate::model::work;
-use crate::{ApplyContext, Command, Event, JobChange, PolicyEvent, Request, cost};
+use crate::{ApplyContext, Command, Event, Job, JobChange, PolicyEvent, Request, cost};
 
 impl Command {
     /// Whether it is a caller's change of something that a source can own.
@@ -70,6 +70,14 @@ fn changed_item(event: &Event) -> Option<(ProjectName, ItemKey, Option<JobChange
         _ => return None,
     };
     Some((project.clone(), key, None))
+}
+
+/// Whether a job has gone back behind its file, or behind the values that were deployed.
+fn has_lost_release(job: &Job, item: &OwnedItem) -> bool {
+    let written = job.version(item.version).filter(|_| !job.runs_current(item.version));
+    let values = item.deployed.as_deref();
+    written.is_some_and(|written| job.current().submitted_as() < written.submitted_as())
+        || values.is_some_and(|values| values.updated(job.spec(), None).as_ref() != Some(values))
 }
 
 impl ApplyContext<'_> {
@@ -145,7 +153,10 @@ impl ApplyContext<'_> {
                     return None;
                 }
                 let failed = job.previous_version()?;
-                if failed.commit.is_some() || job.runs_alike(failed.version, item.version) {
+                if failed.commit.is_some()
+                    || job.runs_alike(failed.version, item.version)
+                    || (self.state.has(Rule::CommitEffects) && has_lost_release(&job, &item))
+                {
                     let commit = source.current.clone()?;
                     item.reverted = Some(commit.id.clone());
                     let detail = format!("{key} was reverted");

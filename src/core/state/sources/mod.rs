@@ -6,6 +6,8 @@
 
 mod change;
 mod drift;
+mod effect;
+mod order;
 mod previews;
 mod releases;
 mod removals;
@@ -24,7 +26,7 @@ pub use self::write::{ItemContent, ItemWrite, WriteAction, variable_item};
 use super::Command;
 use crate::model::certificate::RawBytes;
 use crate::model::name::JobName;
-use crate::model::source::{SourceId, SourceSpec, SyncRecord, SyncRequest};
+use crate::model::source::{CommitInputs, SourceId, SourceSpec, SyncRecord, SyncRequest};
 use crate::model::time::Millis;
 
 /// A change of one source.
@@ -45,7 +47,7 @@ pub enum SourceAction {
     },
     Resume,
     Request(SyncRequest),
-    /// Holds an applied commit until the head changes.
+    /// Holds an applied commit until a new head has an effect.
     Rollback {
         by: String,
         to: Option<String>,
@@ -97,6 +99,8 @@ pub enum SyncStep {
     Wait(Vec<JobName>),
     /// Suspends it until it is put again, for this reason.
     Revoke(String),
+    /// What the head contains, before its sync is planned.
+    Read(Arc<CommitInputs>),
 }
 
 impl SourceAction {

@@ -1,7 +1,7 @@
 //! Releases: a commit together with what its pipeline has deployed. From format 4 on, a source keeps
 //! that for each applied commit, and brings it back when it returns to one.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::Source;
@@ -11,11 +11,12 @@ use crate::model::source::{
     AppliedCommit, ItemKey, OwnedItem, PipelineResult, SourceCommit, SourceId,
 };
 use crate::model::workflow::{DeployedValues, StepAction};
+use crate::releases::ReleasedJobStatus;
 use crate::runs::{RunAction, RunVerb, TriggerKey};
-use crate::{ApplyContext, State, cost};
+use crate::{ApplyContext, Job, State, cost};
 
 impl Source {
-    fn applied_commit(&self, commit: &str) -> Option<&AppliedCommit> {
+    pub(super) fn applied_commit(&self, commit: &str) -> Option<&AppliedCommit> {
         self.applied.iter().find(|one| one.commit.id == commit)
     }
 
@@ -35,11 +36,20 @@ impl Source {
     }
 
     /// The commits of the running release, oldest first.
-    pub(super) fn current_release(&self) -> &[AppliedCommit] {
+    pub fn current_release(&self) -> &[AppliedCommit] {
         let first = self.applied.iter().rposition(|one| !one.is_unchanged).unwrap_or(0);
         let last = self.applied.last().map(|last| &last.commit.id);
         let is_current = last == self.current.as_ref().map(|commit| &commit.id);
         if is_current { &self.applied[first..] } else { &[] }
+    }
+
+    /// Before the entry of a commit moves to the end: if a release begins with it, the next commit of
+    /// that release takes its place.
+    pub(super) fn pass_on_release(&mut self, commit: &str) {
+        let mut from = self.applied.iter_mut().skip_while(|one| one.commit.id != commit);
+        if let (Some(moved), Some(next)) = (from.next(), from.next()) {
+            next.is_unchanged &= moved.is_unchanged;
+        }
     }
 
     /// Changes the items that have, or had, deployed values.
@@ -53,6 +63,18 @@ impl Source {
 }
 
 impl State {
+    /// The jobs that still count as untried, but are up with a replica.
+    pub fn newly_tried(&self, id: &SourceId, source: &Source) -> Vec<ItemKey> {
+        let is_up = |key: &&ItemKey| {
+            key.job_name().map(|name| id.job(name)).is_some_and(|job| {
+                self.job_progress(&job) == ReleasedJobStatus::Up
+                    && self.totals_of(&job).available > 0
+            })
+        };
+        let untried = source.items.iter().filter(|(_, item)| item.is_untried);
+        untried.map(|(key, _)| key).filter(is_up).cloned().collect()
+    }
+
     /// Whether a source can undo what the pipeline of a commit has changed: it owns each workflow,
     /// and each job in which they set something.
     fn owns_pipeline(&self, id: &SourceId, source: &Source, applied: &AppliedCommit) -> bool {
@@ -91,6 +113,69 @@ impl ApplyContext<'_> {
         });
     }
 
+    /// Notes the jobs that have run. A failure counts for all commits of the release.
+    pub(super) fn note_health(&self, id: &SourceId, source: &mut Source, is_healthy: bool) {
+        self.work.add_each(source.items.len(), cost::LOOKUP);
+        for key in self.state.newly_tried(id, source) {
+            if let Some(item) = source.items.get_mut(&key) {
+                item.is_untried = false;
+            }
+        }
+        if !is_healthy {
+            let first = source.applied.len() - source.current_release().len();
+            source.applied[first..].iter_mut().for_each(|one| one.healthy_for = None);
+        }
+    }
+
+    /// The services in which these workflows set values, but that have only those of their files.
+    fn without_values<'n>(
+        &self,
+        id: &SourceId,
+        source: &Source,
+        workflows: impl IntoIterator<Item = &'n JobName>,
+    ) -> Vec<Arc<Job>> {
+        let deployed = self.pipeline_of(id, workflows).deployed;
+        let lacks_values = |name: &&JobName| {
+            let item = source.items.get(&ItemKey::Job((*name).clone()));
+            item.is_some_and(|item| item.deployed.is_none())
+        };
+        let jobs = deployed.iter().filter(lacks_values);
+        let jobs = jobs.filter_map(|name| self.state.job(&id.job(name)).cloned());
+        jobs.filter(|job| job.spec().is_long_running()).collect()
+    }
+
+    /// Gives a new commit the last results of the workflows whose paths it has not changed, so that a
+    /// failure stays one. Returns those that its push does not start.
+    fn inherit_runs(
+        &self,
+        id: &SourceId,
+        source: &Source,
+        new: &mut AppliedCommit,
+    ) -> BTreeSet<JobName> {
+        let commit = new.commit.id.clone();
+        let Some(last) = source.applied.last().filter(|_| !new.paths.is_empty()) else {
+            return BTreeSet::new();
+        };
+        let is_same = |name: &JobName| {
+            last.pipeline.contains_key(name) && source.has_same_paths(&commit, name)
+        };
+        let (skipped, started): (BTreeSet<_>, BTreeSet<_>) =
+            self.state.push_workflows(id).into_iter().partition(is_same);
+        let is_written =
+            |job: &Arc<Job>| job.current().commit.as_ref().is_some_and(|own| own.id == commit);
+        if self.without_values(id, source, &skipped).iter().any(is_written) {
+            return BTreeSet::new();
+        }
+        let mut inherited = self.pipeline_of(id, &skipped).workflows;
+        let fresh = self.pipeline_of(id, &started).workflows;
+        inherited.retain(|name| skipped.contains(name) || !fresh.contains(name));
+        for (name, result) in last.pipeline.iter().filter(|(name, _)| inherited.contains(*name)) {
+            new.pipeline.insert(name.clone(), *result);
+            new.inherited.insert(name.clone(), last.run_commit(name).to_owned());
+        }
+        skipped
+    }
+
     /// Makes a commit the one that the source writes.
     pub(super) fn enter_commit(&mut self, source: &mut Source, commit: &Arc<SourceCommit>) {
         self.leave_commit(source);
@@ -116,24 +201,36 @@ impl ApplyContext<'_> {
         commit: &Arc<SourceCommit>,
     ) -> AppliedCommit {
         let known = source.applied_commit(&commit.id);
-        let mut pipeline = BTreeMap::new();
+        let paths = source.inputs_of(&commit.id).map(|inputs| &inputs.paths);
+        let paths = paths.or(known.map(|known| &known.paths)).cloned().unwrap_or_default();
+        let mut new = AppliedCommit { commit: commit.clone(), paths, ..AppliedCommit::default() };
         let is_last = source.applied.last().is_some_and(|last| last.commit.id == commit.id);
         let is_back = |known: &&AppliedCommit| {
             known.has_values
                 && known.pipeline.values().all(|result| *result == PipelineResult::Succeeded)
                 && self.state.owns_pipeline(id, source, known)
+                // A job that was pruned meanwhile has lost them.
+                && (!self.state.has(Rule::CommitEffects)
+                    || self.without_values(id, source, known.pipeline.keys()).is_empty())
         };
         let has_releases = self.state.has(Rule::Releases);
         self.work.add_each(known.map_or(0, |known| known.pipeline.len()), cost::JOB);
         if let Some(known) = known.filter(|known| !has_releases || is_last || is_back(known)) {
-            pipeline.clone_from(&known.pipeline);
-        } else {
-            self.queue_push(id, source, commit);
-            if has_releases {
-                pipeline.extend(self.pending_runs(id, &TriggerKey::Push(id.clone())));
+            new.pipeline.clone_from(&known.pipeline);
+            if is_last {
+                new.inherited.clone_from(&known.inherited);
+            }
+            return new;
+        }
+        let skipped =
+            if known.is_none() { self.inherit_runs(id, source, &mut new) } else { BTreeSet::new() };
+        self.queue_push(id, source, commit, &skipped);
+        if has_releases {
+            for (name, pending) in self.pending_runs(id, &TriggerKey::Push(id.clone())) {
+                new.pipeline.entry(name).or_insert(pending);
             }
         }
-        AppliedCommit { commit: commit.clone(), pipeline, ..AppliedCommit::default() }
+        new
     }
 
     /// The workflows that a trigger starts with the commit of this source.
@@ -144,7 +241,7 @@ impl ApplyContext<'_> {
     ) -> Vec<(JobName, PipelineResult)> {
         let listeners = self.state.runs.listeners(key);
         self.work.add_each(listeners.len(), cost::ROW);
-        let keeps_commit = |job: &&crate::Job| {
+        let keeps_commit = |job: &&Job| {
             let named =
                 Vec::from_iter(job.spec().workflow.iter().flat_map(|one| one.push_sources()));
             named.is_empty() || named.contains(&&id.name)

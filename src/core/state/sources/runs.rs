@@ -8,7 +8,7 @@ use crate::model::job::JobKind;
 use crate::model::name::JobId;
 use crate::model::reason::Reason;
 use crate::model::run::RunStatus;
-use crate::model::source::{ItemKey, PipelineResult, SourceCommit, SourceEvent};
+use crate::model::source::{AppliedCommit, ItemKey, PipelineResult, SourceCommit, SourceEvent};
 use crate::model::work;
 use crate::model::workflow::{JobEvent, StepAction};
 use crate::runs::{Run, TriggerKey};
@@ -25,26 +25,33 @@ impl ApplyContext<'_> {
     fn note_pipeline_end(&mut self, run: &Run) -> Option<()> {
         let (id, commit) = run.commit()?;
         let mut source = (**self.state.sources.get(&id)?).clone();
-        let is_current = source.synced() == Some(commit.as_str());
-        let applied = source.applied.iter_mut().find(|one| one.commit.id == commit)?;
-        let result = applied.pipeline.get_mut(&run.id.job.name);
-        let result = result.filter(|result| **result != PipelineResult::Succeeded)?;
+        let name = &run.id.job.name;
+        let is_open = |one: &AppliedCommit| {
+            one.counts_run(name, &commit)
+                && one.pipeline.get(name).is_some_and(|one| *one != PipelineResult::Succeeded)
+        };
+        let newest = source.applied.iter().rfind(|one| is_open(one))?.commit.clone();
         self.work.add(4 * cost::ROW);
         let is_unapproved = run.status == RunStatus::Succeeded && run.has_skipped_approval();
-        if run.status == RunStatus::Succeeded && !is_unapproved {
-            *result = PipelineResult::Succeeded;
+        let (result, next) = if run.status == RunStatus::Succeeded && !is_unapproved {
             let completed = TriggerKey::Job(run.id.job.clone(), JobEvent::Completed);
-            for (name, pending) in self.pending_runs(&id, &completed) {
-                applied.pipeline.entry(name).or_insert(pending);
-            }
+            (PipelineResult::Succeeded, self.pending_runs(&id, &completed))
         } else {
-            *result = PipelineResult::Failed(run.id.number);
-            let how = if is_unapproved { "was not approved" } else { run.status.as_str() };
-            let commit = applied.commit.clone();
-            let detail = format!("run {} {how}", run.id);
-            if is_current {
-                self.report_result(&id, &mut source, SourceEvent::Failed, commit, &detail);
+            (PipelineResult::Failed(run.id.number), Vec::new())
+        };
+        for applied in source.applied.iter_mut().filter(|one| is_open(one)) {
+            applied.pipeline.insert(name.clone(), result);
+            for (follower, pending) in &next {
+                if applied.commit.id != commit && !applied.pipeline.contains_key(follower) {
+                    applied.inherited.insert(follower.clone(), commit.clone());
+                }
+                applied.pipeline.entry(follower.clone()).or_insert(*pending);
             }
+        }
+        if result != PipelineResult::Succeeded && source.synced() == Some(newest.id.as_str()) {
+            let how = if is_unapproved { "was not approved" } else { run.status.as_str() };
+            let detail = format!("run {} {how}", run.id);
+            self.report_result(&id, &mut source, SourceEvent::Failed, newest, &detail);
         }
         self.state.sources.all.insert(id, Arc::new(source));
         Some(())
@@ -127,20 +134,30 @@ impl ApplyContext<'_> {
         }
         self.work.add(work::of(spec) + PROJECT_SOURCES_MAX as u64 * cost::LOOKUP);
         let before = item.deployed.clone();
+        // After a retry, the next sync brings back the values of the later commit.
+        let is_outdated = self.state.outdated_reason(run, step).is_some();
         item.deployed = item.deployed.unwrap_or_default().updated(spec, Some(step)).map(Arc::new);
         // The source may have gone on to the next commit meanwhile.
         let source = self.state.sources.get(&id)?.clone();
-        if let Some(((_, commit), values)) = run.commit().zip(item.deployed.clone())
-            && source.returns_to(&commit)
-        {
-            item.releases.insert(commit, values);
+        if let Some(((_, commit), values)) = run.commit().zip(item.deployed.clone()) {
+            let left = source.applied.iter().filter(|one| one.has_values);
+            for one in left.filter(|one| one.counts_run(&run.id.job.name, &commit)) {
+                item.releases.insert(one.commit.id.clone(), values.clone());
+            }
             let newer = source.current_release().first();
             let result = newer.and_then(|one| one.pipeline.get(&run.id.job.name));
-            if result == Some(&PipelineResult::Succeeded) && item.deployed != before {
+            if source.returns_to(&commit)
+                && result == Some(&PipelineResult::Succeeded)
+                && item.deployed != before
+                && !is_outdated
+            {
                 let by = format!("run {} of an earlier commit", run.id);
                 self.emit_source(&id, SourceEvent::Drifted, &format!("{key} was changed by {by}"));
-                (item.deployed, item.drift) = (before, Some((by, self.stamp.at)));
+                (item.deployed, item.drift) = (before.clone(), Some((by, self.stamp.at)));
             }
+        }
+        if is_outdated {
+            item.deployed = before;
         }
         self.state.sources.edit(&id, |source| drop(source.items.insert(key, item)));
         Some(())

@@ -25,7 +25,7 @@ impl ApplyContext<'_> {
         let next = self.state.number_after(source.last_sync());
         let is_valid = match step {
             SyncStep::Observe { .. } | SyncStep::Decline(_) | SyncStep::Preview(_) => true,
-            SyncStep::Wait(_) | SyncStep::Revoke(_) => true,
+            SyncStep::Wait(_) | SyncStep::Revoke(_) | SyncStep::Read(_) => true,
             SyncStep::Record(record) if record.number == next => {
                 (source.request.is_some() || source.is_automatic(now))
                     && !self.has_pending_push(id)
@@ -53,6 +53,8 @@ impl ApplyContext<'_> {
                 source.supersede();
                 source.abandon_rollback();
             }
+            SyncStep::Read(inputs) => source.inputs = Some(inputs.clone()),
+            SyncStep::Record(record) if self.keeps_hold(id, &mut source, record) => {}
             SyncStep::Record(record) => {
                 let commit = &record.commit.id;
                 let is_new = record.number > source.last_sync();
@@ -84,6 +86,9 @@ impl ApplyContext<'_> {
                 self.emit_source(id, SourceEvent::Suspended, why);
             }
             SyncStep::Health(_, is_healthy) => {
+                if self.state.has(Rule::CommitEffects) {
+                    self.note_health(id, &mut source, *is_healthy);
+                }
                 if let Some(last) = source.applied.last_mut() {
                     last.healthy_since =
                         if *is_healthy { last.healthy_since.or(Some(now)) } else { None };
@@ -120,7 +125,10 @@ impl ApplyContext<'_> {
         if source.head.as_ref() != head
             && let Some(head) = head
         {
-            (source.head, source.hold, source.failure) = (Some(head.clone()), None, None);
+            if source.refusal().is_none() || source.hold.as_ref() == Some(head) {
+                source.hold = None;
+            }
+            (source.head, source.failure) = (Some(head.clone()), None);
             source.next_epoch(self.stamp.index);
             self.emit_source(id, SourceEvent::Commit, short_commit(head));
         }
@@ -169,10 +177,15 @@ impl ApplyContext<'_> {
             source.blocked = record.state == SyncState::Blocked;
             if !std::mem::replace(&mut source.complete, true) {
                 let mut applied = self.begin_release(id, source, &commit);
-                if writes_nothing && applied.pipeline.is_empty() && self.state.has(Rule::Releases) {
+                let starts_nothing = applied.pipeline.len() == applied.inherited.len();
+                if writes_nothing && starts_nothing && self.state.has(Rule::Releases) {
                     stays_healthy = healthy_since.is_some();
                     applied.is_unchanged = true;
                     (applied.healthy_since, applied.was_healthy) = (healthy_since, stays_healthy);
+                }
+                if self.state.has(Rule::CommitEffects) {
+                    self.note_release(id, source, &applied);
+                    source.pass_on_release(&commit.id);
                 }
                 source.applied.retain(|known| known.commit.id != commit.id);
                 push_bounded(&mut source.applied, applied);

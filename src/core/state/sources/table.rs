@@ -7,12 +7,14 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use crate::model::certificate::RawBytes;
-use crate::model::name::{ProjectName, SourceName};
+use crate::model::name::{JobName, ProjectName, SourceName};
 use crate::model::preview::PreviewBranch;
 use crate::model::release::RemovalCause;
+use crate::model::run::RunId;
 use crate::model::source::{
-    AppliedCommit, ItemKey, OwnedItem, SourceCommit, SourceId, SourceReport, SourceSpec,
-    SourceSuspension, SyncRecord, SyncRequest, SyncState, SyncWait,
+    AppliedCommit, CommitInputs, ItemKey, JobDeployer, OwnedItem, RefusedRelease, SourceCommit,
+    SourceId, SourceReport, SourceSpec, SourceSuspension, SyncRecord, SyncRequest, SyncState,
+    SyncWait,
 };
 use crate::model::time::Timestamp;
 use crate::projects::format_list;
@@ -79,6 +81,17 @@ pub struct Source {
     /// When the last of those has left the repository.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leaving_since: Option<Timestamp>,
+    /// Those of the head that the leader has last read.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inputs: Option<Arc<CommitInputs>>,
+    /// What `hold` keeps out. Without it, any new head ends the hold.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refused: Option<RefusedRelease>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub deployers: OrdMap<JobName, JobDeployer>,
+    /// The runs of earlier commits that callers have retried since the last commit or its deployment.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub retried: BTreeSet<RunId>,
     /// Rows of their own in a snapshot.
     #[serde(skip)]
     pub items: OrdMap<ItemKey, OwnedItem>,
@@ -87,7 +100,7 @@ pub struct Source {
 impl Source {
     /// The ID of the commit that it should run.
     pub fn target(&self) -> Option<&str> {
-        self.hold.as_deref().or(self.head.as_deref())
+        self.held().or(self.head.as_deref())
     }
 
     /// The ID of the commit that it runs completely.
@@ -153,6 +166,7 @@ impl Source {
         (self.term, self.request, self.awaits_poll) = (0, None, true);
         self.hook = known.and_then(|known| known.hook.clone());
         self.reports.clear();
+        self.retried.clear();
         self.waiting = None;
         self.applied.iter_mut().for_each(|one| one.healthy_since = None);
         if suspends {
@@ -247,6 +261,7 @@ impl Table for SourceTable {
             let waiting = waiting.chain(source.leaving_since.iter_mut());
             let all = until.chain(since).chain(previews).flatten().chain(waiting);
             all.for_each(|time| *time = by.apply(*time));
+            change_each(&mut source.deployers, |one| one.run_created = by.apply(one.run_created));
         });
     }
 

@@ -7,6 +7,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::change::conflict;
 use crate::alerts::AlertChange;
+use crate::format::Rule;
 use crate::limits::{ENTRY_WORK_MAX, PROJECT_SOURCES_MAX, SOURCE_OWNED_MAX, SYNC_WRITES_MAX};
 use crate::model::alert::RuleFile;
 use crate::model::certificate::RawBytes;
@@ -231,6 +232,8 @@ impl ApplyContext<'_> {
         }
         let was_leaving =
             self.state.sources.get(id).is_some_and(|one| one.leaving.contains_key(key));
+        let job_id = key.job_name().map(|name| id.job(name));
+        let before = job_id.as_ref().and_then(|job| self.state.job(job)).cloned();
         if let Some(command) = write.command(self.state, id) {
             if let Command::SubmitJob { spec, .. } = &command {
                 let submit = |context: &mut Self| context.submit_successor(id, spec, &command);
@@ -255,7 +258,8 @@ impl ApplyContext<'_> {
             }
         }
         let known = self.state.sources.get(id).and_then(|one| one.items.get(key).cloned());
-        let OwnedItem { deployed, releases, has_failed, .. } = known.unwrap_or_default();
+        let OwnedItem { deployed, releases, has_failed, is_untried, .. } =
+            known.unwrap_or_default();
         if let Some(owner) = owner {
             self.state.sources.edit(&owner, |source| source.disown(key));
         }
@@ -269,11 +273,12 @@ impl ApplyContext<'_> {
             });
         }
         if write.action != WriteAction::Prune {
-            let job = if let ItemKey::Job(name) = key {
-                self.state.jobs.get(&id.job(name))
-            } else {
-                None
-            };
+            let job = job_id.as_ref().and_then(|job| self.state.job(job));
+            let has_changed = self.state.has(Rule::CommitEffects)
+                && job.is_some_and(|job| {
+                    job.replicas_owned()
+                        && self.state.has_changed(&job.spec().id(), before.as_ref())
+                });
             let item = OwnedItem {
                 digest: write.digest,
                 version: job.map_or(0, |job| job.current().version),
@@ -281,6 +286,7 @@ impl ApplyContext<'_> {
                 deployed: deployed.and_then(|old| old.updated(job?.spec(), None)).map(Arc::new),
                 releases,
                 has_failed: has_failed && write.action == WriteAction::Claim,
+                is_untried: is_untried || has_changed,
                 ..OwnedItem::default()
             };
             self.state.sources.edit(id, |source| drop(source.items.insert(key.clone(), item)));

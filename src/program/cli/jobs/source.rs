@@ -70,7 +70,7 @@ enum SourceVerb {
     },
     /// End a suspension
     Resume(SourceRef),
-    /// Apply an earlier commit, and hold it until a newer one arrives
+    /// Apply an earlier commit, and hold it until a newer one has an effect
     Rollback {
         #[command(flatten)]
         source: SourceRef,

@@ -271,6 +271,7 @@ fn synced_jobs(step: &SyncStep) -> Vec<&Arc<JobSpec>> {
         | SyncStep::Health(..)
         | SyncStep::Preview(..)
         | SyncStep::Wait(..)
+        | SyncStep::Read(..)
         | SyncStep::Revoke(..) => Vec::new(),
     }
 }

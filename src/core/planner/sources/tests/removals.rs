@@ -167,6 +167,24 @@ fn a_full_quota_of_jobs_stops_the_old_one_in_the_sync() {
 }
 
 #[test]
+fn a_successor_that_cannot_start_is_down_only_if_the_old_service_was_stopped() {
+    for jobs in [4, 5] {
+        let mut f = Fixture::serving(&[WEB]);
+        let max = [(Measure::Jobs, Some(jobs))].into();
+        let change = ProjectChange::Set(Box::new(SettingsPatch { max, ..Default::default() }));
+        f.apply(Command::ChangeProject { project: f.id.project.clone(), change }).unwrap();
+        let site = "{ job: site, image: x, replicas: 1, depends_on: { migrate: completed } }";
+        f.commit("2", &[site, MIGRATE]);
+        f.start_migration();
+        let id = "site".parse().unwrap();
+        assert!(!is_failing_successor(&f.state, &id, f.now));
+        f.report(AllocStatus::Failed);
+        assert_eq!(f.job("web").stopped, jobs == 4);
+        assert_eq!(is_failing_successor(&f.state, &id, f.now), jobs == 4);
+    }
+}
+
+#[test]
 fn turning_pruning_off_keeps_what_was_about_to_leave() {
     let mut f = Fixture::serving(&[WEB]);
     f.commit("2", &[&site()]);

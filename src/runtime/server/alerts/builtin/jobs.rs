@@ -17,6 +17,7 @@ use crate::model::time::Millis;
 use crate::model::volume_move::MovePhase;
 use crate::planner::dependencies::waits_for;
 use crate::planner::progress::{awaited_set_size, progress};
+use crate::planner::sources::is_failing_successor;
 use crate::planner::{PlanInputs, PlanScope, desired_replicas, plan};
 use crate::series::names::{INSTANCE, REPLICA};
 use crate::state::projects::PlacementBlock;
@@ -173,7 +174,9 @@ pub(super) fn down(input: &RuleInput) -> Vec<Condition> {
         let is_fine = !is_long_running(job)
             || (state.totals_of(id).available > 0 && state.live_of(id).any(is_up))
             || state.newest_of(id).next().is_some_and(|last| last.status == AllocStatus::Complete)
-            || (!is_firing && is_starting(input, id, job))
+            || (!is_firing
+                && is_starting(input, id, job)
+                && !is_failing_successor(state, id, input.now))
             || desired_replicas(state, job) == 0;
         (!is_fine).then(|| {
             shortage(input, id).describe(
