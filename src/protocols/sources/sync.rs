@@ -111,7 +111,10 @@ impl SyncLoop {
         });
         drop(state);
         let (commit, cause) = match next {
-            NextSync::Idle => return prune(&self.worker, &source).await,
+            NextSync::Idle => {
+                prune(&self.worker, &source).await?;
+                return self.read_refused_head(&source).await;
+            }
             NextSync::Decline(why) => {
                 return self.worker.step(&source, SyncStep::Decline(why)).await.map(drop);
             }
@@ -127,6 +130,24 @@ impl SyncLoop {
         }
         *due = Instant::now() + backoff.next_delay();
         ended.map(drop)
+    }
+
+    /// Records what a hold keeps out if that is not known, since any commit would end it.
+    async fn read_refused_head(&mut self, source: &Source) -> Result<(), Problem> {
+        let worker = &self.worker;
+        let Some(head) = source.unread_refused_head() else { return Ok(()) };
+        let first = (Instant::now(), Backoff::new(TICK, 300 * TICK));
+        let (due, backoff) = self.delays.entry((source.epoch, head.to_owned())).or_insert(first);
+        let may_read = source.revoked.is_none() && worker.state().has(Rule::CommitEffects);
+        if !may_read || Instant::now() < *due {
+            return Ok(());
+        }
+        *due = Instant::now() + backoff.next_delay();
+        let read = worker.in_epoch(source, self.cache.get(worker, source, head)).await;
+        if let Some(inputs) = read.transpose()?.and_then(|contents| contents.inputs.clone()) {
+            worker.step(source, SyncStep::Read(inputs)).await?;
+        }
+        Ok(())
     }
 
     /// `Running`: it waits for work.

@@ -45,8 +45,11 @@ fn job_readiness(state: &State, id: &JobId, item: &OwnedItem) -> ReleaseProgress
 /// until the pipeline has ended.
 pub(super) fn readiness(state: &State, id: &SourceId, source: &Source) -> ReleaseProgress {
     let declared = source.items.iter().filter(|(_, item)| !item.orphaned);
-    let each = declared
-        .filter_map(|(key, item)| Some(job_readiness(state, &id.job(key.job_name()?), item)));
+    let to_deploy = state.jobs_to_deploy(id, source);
+    let each = declared.filter_map(|(key, item)| {
+        let name = key.job_name().filter(|name| !to_deploy.contains(*name))?;
+        Some(job_readiness(state, &id.job(name), item))
+    });
     let of_jobs = each.max().unwrap_or(ReleaseProgress::Done);
     match (work_progress(state, id, source), of_jobs) {
         // The services that wait for that work would hide the cause.
@@ -83,8 +86,17 @@ pub fn due_pruning(
         return keys.filter(|key| key.job_name().is_none()).map(prune).collect();
     }
     let mut starting = Vec::from_iter(source.declared_jobs().map(|name| id.job(name)));
+    let to_deploy = state.jobs_to_deploy(id, source);
     starting.retain(|successor| {
         let Some(job) = state.job(successor) else { return false };
+        let name = &successor.name;
+        let item = source.items.get(&ItemKey::Job(name.clone()));
+        let has_values =
+            source.deployers.contains_key(name) || item.is_some_and(|item| item.deployed.is_some());
+        if to_deploy.contains(name) && !has_values && job.spec().is_long_running() {
+            // Its file has a placeholder, and the pipeline may fail before it replaces that.
+            return false;
+        }
         // A job that was only scaled outside of a sync must not displace one that serves.
         let is_own = job.current().commit.is_some()
             || job.stable.is_none_or(|stable| !job.runs_current(stable));

@@ -1,5 +1,7 @@
 //! Batch jobs and runs: those that a commit has started, and those that the next one would cut off.
 
+use std::collections::BTreeSet;
+
 use super::removals::{readiness, removal_notice};
 use crate::dependencies::{Blocker, blocked_by};
 use crate::limits::SYNC_WRITES_MAX;
@@ -111,16 +113,23 @@ pub(super) fn work_progress(state: &State, id: &SourceId, source: &Source) -> Re
     }
     let as_written = source.items.iter().filter(|(_, item)| !item.orphaned && item.drift.is_none());
     let mut names = as_written.filter_map(|(key, _)| key.job_name());
-    names.find_map(|name| start_failure(state, &id.job(name))).map_or(work, ReleaseProgress::Failed)
+    let to_deploy = state.jobs_to_deploy(id, source);
+    let failure = names.find_map(|name| start_failure(state, &id.job(name), &to_deploy));
+    failure.map_or(work, ReleaseProgress::Failed)
 }
 
-/// Why the current version of a job will not run without an operator.
-fn start_failure(state: &State, id: &JobId) -> Option<String> {
+/// Why the current version of a job will not run without an operator. The failure of a job in
+/// `to_deploy` does not count, since the pipeline gives it another version.
+fn start_failure(state: &State, id: &JobId, to_deploy: &BTreeSet<JobName>) -> Option<String> {
     let job = state.job(id).filter(|job| job.active() && job.kind() != JobKind::Workflow)?;
     let name = &id.name;
     let is_idle = job.kind() == JobKind::Service { replicas: 0 }
-        && job.stable.is_some_and(|stable| job.runs_current(stable));
+        && (!job.replicas_owned() || job.stable.is_some_and(|stable| job.runs_current(stable)));
     if !is_idle && let Some((other, blocker)) = blocked_by(state, job) {
+        let is_deployed = other.project == id.project && to_deploy.contains(&other.name);
+        if is_deployed && blocker == Blocker::Failed {
+            return None;
+        }
         let how = match blocker {
             Blocker::Missing => "does not exist",
             Blocker::Stopped => "is stopped",
@@ -132,7 +141,8 @@ fn start_failure(state: &State, id: &JobId) -> Option<String> {
         return Some(format!("job {name} waits for {other}, which {how}; fix that, or depends_on"));
     }
     let latest = state.latest_deployment(job)?;
-    (latest.status == DeploymentStatus::Failed && job.runs_current(latest.version))
+    let has_failed = latest.status == DeploymentStatus::Failed && job.runs_current(latest.version);
+    (has_failed && !to_deploy.contains(name))
         .then(|| format!("job {name} has failed to deploy; push a fix, or see: orch status {id}"))
 }
 

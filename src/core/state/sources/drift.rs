@@ -74,9 +74,10 @@ fn changed_item(event: &Event) -> Option<(ProjectName, ItemKey, Option<JobChange
 
 /// Whether a job has gone back behind its file, or behind the values that were deployed.
 fn has_lost_release(job: &Job, item: &OwnedItem) -> bool {
-    let written = job.version(item.version).filter(|_| !job.runs_current(item.version));
+    let written = job.version(item.version);
+    let is_earlier = written.is_some_and(|one| job.current().submitted_as() < one.submitted_as());
     let values = item.deployed.as_deref();
-    written.is_some_and(|written| job.current().submitted_as() < written.submitted_as())
+    (is_earlier && !job.runs_current(item.version))
         || values.is_some_and(|values| values.updated(job.spec(), None).as_ref() != Some(values))
 }
 

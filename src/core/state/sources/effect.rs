@@ -8,7 +8,7 @@ use super::Source;
 use super::change::push_bounded;
 use crate::model::name::JobName;
 use crate::model::source::{
-    CommitInputs, ItemKey, RefusedRelease, SourceId, SyncRecord, SyncState,
+    CommitInputs, ItemKey, PipelineResult, RefusedRelease, SourceId, SyncRecord, SyncState,
 };
 use crate::model::workflow::JobEvent;
 use crate::runs::TriggerKey;
@@ -37,7 +37,13 @@ impl Source {
         if is_checking { None } else { self.hold.as_deref() }
     }
 
-    /// Whether a sync of this commit is that check.
+    /// The head that a hold keeps out without a record of its contents, as after an upgrade.
+    pub fn unread_refused_head(&self) -> Option<&str> {
+        let is_unread = self.hold.is_some() && self.hold != self.head && self.refused.is_none();
+        if is_unread { self.head.as_deref() } else { None }
+    }
+
+    /// Whether a sync of this commit checks a new head for an effect.
     pub fn may_end_hold(&self, commit: &str) -> bool {
         self.hold.is_some() && self.held().is_none() && self.head.as_deref() == Some(commit)
     }
@@ -92,6 +98,14 @@ impl State {
     pub fn push_workflows(&self, id: &SourceId) -> Vec<JobName> {
         let listeners = self.runs.listeners(&TriggerKey::Push(id.clone()));
         listeners.into_iter().map(|(job, _)| job.name).collect()
+    }
+
+    /// The jobs in which the applied commit's pipeline sets values, as far as it has not succeeded.
+    pub fn jobs_to_deploy(&self, id: &SourceId, source: &Source) -> BTreeSet<JobName> {
+        let applied = if source.complete { source.applied.last() } else { None };
+        let results = applied.into_iter().flat_map(|last| &last.pipeline);
+        let open = results.filter(|(_, result)| **result != PipelineResult::Succeeded);
+        self.pipeline_from(id, open.map(|(name, _)| name.clone()).collect()).deployed
     }
 
     fn deploying_workflows(&self, id: &SourceId) -> BTreeSet<JobName> {

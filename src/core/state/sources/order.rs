@@ -38,7 +38,10 @@ fn parent_of(run: &Run) -> Option<RunId> {
 impl State {
     /// Why a step must not change its job.
     pub(super) fn outdated_reason(&self, run: &Run, step: &JobStep) -> Option<String> {
-        let (id, commit) = run.commit().filter(|_| self.has(Rule::CommitEffects))?;
+        if !self.has(Rule::CommitEffects) {
+            return None;
+        }
+        let (id, commit) = run.commit()?;
         let source = self.sources.get(&id).filter(|source| !source.is_current(&commit))?;
         let job = self.job(&id.job(&step.job)).filter(|job| job.kind() != JobKind::Workflow)?;
         if step.deploys() {
@@ -85,8 +88,10 @@ impl ApplyContext<'_> {
         step: &JobStep,
         start: impl FnOnce(&mut Self) -> Result<u64, Rejected>,
     ) -> Result<u64, Rejected> {
-        let of_run = run.commit().filter(|_| self.state.has(Rule::CommitEffects));
-        let Some((id, commit)) = of_run else { return start(self) };
+        if !self.state.has(Rule::CommitEffects) {
+            return start(self);
+        }
+        let Some((id, commit)) = run.commit() else { return start(self) };
         let Some(known) = self.state.sources.get(&id).cloned() else { return start(self) };
         self.work.add(4 * cost::ROW);
         let outdated = self.state.outdated_reason(run, step);

@@ -153,9 +153,10 @@ impl ApplyContext<'_> {
         new: &mut AppliedCommit,
     ) -> BTreeSet<JobName> {
         let commit = new.commit.id.clone();
-        let Some(last) = source.applied.last().filter(|_| !new.paths.is_empty()) else {
+        if new.paths.is_empty() {
             return BTreeSet::new();
-        };
+        }
+        let Some(last) = source.applied.last() else { return BTreeSet::new() };
         let is_same = |name: &JobName| {
             last.pipeline.contains_key(name) && source.has_same_paths(&commit, name)
         };

@@ -53,7 +53,14 @@ impl ApplyContext<'_> {
                 source.supersede();
                 source.abandon_rollback();
             }
-            SyncStep::Read(inputs) => source.inputs = Some(inputs.clone()),
+            SyncStep::Read(inputs) => {
+                source.inputs = Some(inputs.clone());
+                if source.unread_refused_head() == Some(inputs.commit.as_str())
+                    && let Some(hold) = &source.hold
+                {
+                    source.refused = self.refuse_head(id, &source, hold);
+                }
+            }
             SyncStep::Record(record) if self.keeps_hold(id, &mut source, record) => {}
             SyncStep::Record(record) => {
                 let commit = &record.commit.id;

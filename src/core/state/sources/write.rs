@@ -290,6 +290,8 @@ impl ApplyContext<'_> {
                 ..OwnedItem::default()
             };
             self.state.sources.edit(id, |source| drop(source.items.insert(key.clone(), item)));
+        } else if let Some(name) = key.job_name() {
+            self.state.sources.edit(id, |source| drop(source.deployers.remove(name)));
         }
         Ok(())
     }

@@ -154,7 +154,12 @@ fn a_commit_outside_the_paths_keeps_the_last_run_and_a_hold() {
     model.end_newest_run();
     model.expect(Synced, 1);
 
-    model.request(SourceAction::Rollback { by: "ann".into(), to: None, prune: false });
+    model.request(SourceAction::Rollback {
+        by: "ann".into(),
+        to: None,
+        prune: false,
+        accept_empty: false,
+    });
     model.push_with_paths(Readme, 1);
     model.expect(Held, 0);
 

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::model::allocation::{AllocReport, AllocStatus};
-use crate::model::source::SourceEvent;
+use crate::model::source::{CommitInputs, SourceEvent};
 use crate::state::runs::RunChange;
 use crate::state::{Placement, Placements};
 
@@ -178,6 +178,26 @@ fn commits_that_change_nothing_continue_a_soak_and_are_rolled_back_together() {
     assert_eq!(f.soaked(10).as_deref(), Some("notes"));
     f.roll_back().unwrap();
     assert_eq!((f.source().hold.as_deref(), f.soaked(10)), (Some("old"), None));
+}
+
+#[test]
+fn a_hold_of_format_4_outlasts_a_commit_without_effect_after_the_upgrade() {
+    let mut f = fixture();
+    let bad = IDLE.replace("image: x", "image: bad");
+    for (commit, file) in [("good", IDLE), ("bad", &bad)] {
+        f.push(commit, &[file]);
+        assert!(f.settle());
+    }
+    let definitions = f.source().items.values().next().unwrap().digest;
+    f.roll_back().unwrap();
+    f.push("bad", &[IDLE]);
+    f.apply(Command::RaiseFormat { format: 5 }).unwrap();
+    assert_eq!(f.source().unread_refused_head(), Some("bad"));
+    let inputs = CommitInputs { commit: "bad".into(), definitions, ..CommitInputs::default() };
+    f.step(SyncStep::Read(inputs.into())).unwrap();
+    assert_eq!(f.push("readme", &[&bad]), "");
+    assert_eq!((f.source().synced(), f.due()), (Some("good"), NextSync::Idle));
+    assert_eq!(f.push("fix", &[&IDLE.replace("image: x", "image: fixed")]), "a");
 }
 
 #[test]

@@ -14,6 +14,10 @@ const MIGRATE: &str = "{ job: migrate, image: x, retries: 0 }";
 const WEB: &str = "{ job: web, image: x, replicas: 0, ports: { http: 80 }, \
                    expose: { http: { host: shop.example } } }";
 
+/// Deploys `a` after an approval.
+const CI: &str = "{ job: ci, trigger: { push: one }, steps: { test: { gate: approve }, \
+                  it: { needs: test, job: a, set: { image: built } } } }";
+
 fn site() -> String {
     WEB.replace("job: web", "job: site")
 }
@@ -154,6 +158,75 @@ fn a_successor_gets_the_volume_only_after_its_migration() {
     assert_eq!(f.prune(), "web");
     assert_eq!(f.notice(), "job web was stopped, because a successor needs its volume");
     assert_eq!(waits_for(&f.state, f.job("site")), None);
+}
+
+#[test]
+fn a_successor_gets_the_volume_only_with_the_values_of_its_pipeline() {
+    let old = "{ job: web, image: x, replicas: 0, volumes: ['data:/d'] }";
+    let new = "{ job: a, image: x, replicas: 1, volumes: ['data:/d'], \
+               update: { order: stop-first } }";
+    for (passes, pruned) in [(true, "web"), (false, "")] {
+        let mut f = Fixture::serving(&[old]);
+        f.commit("2", &[new, CI]);
+        assert_eq!(f.prune(), "");
+        f.answer("ci.1", passes);
+        assert_eq!(f.prune(), pruned);
+    }
+}
+
+#[test]
+fn a_rollback_stops_no_service_for_the_placeholder_of_a_pruned_job() {
+    let old = "{ job: a, image: x, replicas: 1, volumes: ['data:/d'], \
+               update: { order: stop-first } }";
+    for (passes, pruned) in [(true, "web"), (false, "")] {
+        let mut f = Fixture::serving(&[]);
+        f.commit("2", &[old, CI]);
+        f.answer("ci.1", true);
+        f.deployed("a", true);
+        let new = "{ job: web, image: x, replicas: 0, volumes: ['data:/d'] }";
+        f.commit("3", &[new, &CI.replace("job: a", "job: web")]);
+        f.answer("ci.2", true);
+        f.deployed("web", true);
+        assert_eq!(f.prune(), "a");
+
+        let to = Some("2".into());
+        f.act(SourceAction::Rollback { by: "ann".into(), to, prune: false, accept_empty: false });
+        f.commit("3", &[old, CI]);
+        assert_eq!(f.prune(), "");
+        f.answer("ci.3", passes);
+        assert_eq!(f.failure().is_empty(), passes);
+        assert_eq!(f.prune(), pruned);
+    }
+}
+
+#[test]
+fn a_placeholder_that_fails_does_not_fail_the_source_while_its_pipeline_runs() {
+    let waiting = "{ job: d, image: x, replicas: 1, depends_on: [a] }";
+    let cases: [&[&str]; 2] = [&[], &[WEB]];
+    for before in cases {
+        let mut f = Fixture::serving(before);
+        f.commit("2", &[A, waiting, CI]);
+        f.deployed("a", false);
+        assert_eq!(f.failure(), "");
+        f.answer("ci.1", true);
+        f.deployed("a", false);
+        assert!(f.failure().starts_with("run ci.1 did not succeed"), "{}", f.failure());
+    }
+}
+
+#[test]
+fn the_revert_of_a_pipelines_deployment_is_one_of_the_commit_if_it_undoes_the_file() {
+    let changed = "{ job: a, image: x, replicas: 1, environment: { NEW: '1' } }";
+    for (file, reverted) in [(changed, Some("2")), (A, None)] {
+        let mut f = Fixture::serving(&[A]);
+        f.commit("2", &[file, CI]);
+        f.answer("ci.1", true);
+        f.deployed("a", false);
+        assert!(f.job("a").runs_current(1));
+        let source = f.source();
+        let item = source.items.get(&ItemKey::Job("a".parse().unwrap())).unwrap();
+        assert_eq!(item.reverted.as_deref(), reverted);
+    }
 }
 
 #[test]

@@ -7,7 +7,10 @@ use crate::model::alert::Alert;
 use crate::model::allocation::AllocStatus::{Complete, Failed, Running, Starting};
 use crate::model::anomaly::Anomaly;
 use crate::model::reason::Reason;
+use crate::model::release::RemovalCause;
+use crate::model::source::{SourceId, SourceSpec};
 use crate::state::anomalies::AnomalyChange;
+use crate::state::sources::{ItemContent, ItemWrite, SourceAction};
 
 fn service(nodes: &[&str], keys: &str) -> Scenario {
     let mut s = Scenario::new(nodes);
@@ -28,6 +31,24 @@ fn a_new_cluster_and_a_slow_first_start_are_quiet() {
     s.run();
     s.wait(30 * DAY);
     s.all_quiet();
+}
+
+#[test]
+fn a_successor_that_cannot_start_is_down_once_its_source_has_stopped_the_old_service() {
+    let mut s = Scenario::new(&["n1"]);
+    s.apply(Command::RaiseFormat { format: 5 });
+    let id = SourceId::parse_relative(&Default::default(), "git").unwrap();
+    s.apply(SourceAction::Put(SourceSpec::default().into()).on(&id));
+    for keys in ["old, replicas: 0", "web, replicas: 1, depends_on: { migrate: completed }"] {
+        let text = format!("{{ job: {keys}, command: [serve] }}");
+        let spec = orch_jobfile::read(&text, orch_jobfile::Format::Yaml).unwrap().remove(0);
+        let write = ItemWrite::put(ItemContent::Job(spec.into()));
+        s.state.try_item_write(&id, &write, s.now).unwrap();
+    }
+    s.quiet("JobDown");
+    let stop = ItemWrite::stop("old".parse().unwrap(), RemovalCause::Port);
+    s.state.try_item_write(&id, &stop, s.now).unwrap();
+    s.fires("JobDown");
 }
 
 #[test]
