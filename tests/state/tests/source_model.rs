@@ -11,6 +11,7 @@
 //! `ORCH_SOURCE_SEEDS=7` selects one seed, and `ORCH_SOURCE_SEEDS=0..5000` more than those of CI.
 
 mod cluster;
+mod scenarios;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -307,8 +308,12 @@ impl Model {
 
     /// Rule 3, for rollbacks.
     fn roll_back(&mut self, to: Option<usize>) -> Result<(), Violation> {
-        let action =
-            SourceAction::Rollback { by: "ann".into(), to: to.map(commit_id), prune: false };
+        let action = SourceAction::Rollback {
+            by: "ann".into(),
+            to: to.map(commit_id),
+            prune: false,
+            accept_empty: false,
+        };
         if self.cluster.act(STAGING, action).is_err() {
             return require(to.is_none(), Violation::CommitNotApplied);
         }
