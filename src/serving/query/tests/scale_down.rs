@@ -26,7 +26,13 @@ fn a_replica_that_serves_beyond_the_number_is_named_and_not_up_to_date() {
     cluster.apply(Command::ReportAllocs { node, agent_id, reports: vec![report] });
     cluster.apply(Command::ScaleJob { job: web.clone(), replicas: 1 });
     cluster.plan();
-    let status = job::status(&cluster.state, cluster.now, &web, cluster.state.job(&web).unwrap());
+    let status = job::status(
+        &cluster.state,
+        cluster.now,
+        &web,
+        cluster.state.job(&web).unwrap(),
+        &Default::default(),
+    );
     assert_eq!((status.row.state, status.row.up_to_date), (JobState::Degraded, 0));
     let sentence = status.sentence;
     assert!(sentence.contains("can't scale down to 1 replica yet: web.0"), "{sentence}");
