@@ -2263,8 +2263,8 @@ export interface components {
             /** @description The changed fields. */
             changes: components["schemas"]["FieldChange"][];
             /**
-             * @description The images that the job's first nodes would run. Names that a registry resolves at each start
-             *     are left out.
+             * @description The images that the job's first nodes would run; for a workflow or unplaced replicas, those of
+             *     the nodes that could get them. Names that a registry resolves at each start are left out.
              */
             images?: components["schemas"]["PlannedImage"][];
             /** @description Whether running replicas are unaffected. */
@@ -3180,7 +3180,10 @@ export interface components {
              */
             capabilities?: string[] | null;
             drain?: components["schemas"]["DrainRow"] | null;
-            /** @description The anonymous volumes that a drain without `move_volumes` leaves behind, or would. */
+            /**
+             * @description The anonymous volumes that a drain without `move_volumes` leaves behind, or would, and the
+             *     services whose image may change with their move.
+             */
             drain_warnings?: string[];
             /** @description The node's allocations that have not ended. */
             placed: components["schemas"]["AllocationRow"][];
@@ -4291,6 +4294,8 @@ export interface components {
                 state: components["schemas"]["ReceiverState"];
                 /** @description The receiver's type. */
                 type: components["schemas"]["ReceiverType"];
+                /** @description Warnings about conditions that probably don't select what was meant. */
+                warnings?: string[];
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
             next_cursor?: string | null;
@@ -4618,6 +4623,8 @@ export interface components {
                 starts_at?: components["schemas"]["Time"] | null;
                 /** @description The time when the silence expires. */
                 until: components["schemas"]["Time"];
+                /** @description Warnings about conditions that probably don't select what was meant. */
+                warnings?: string[];
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
             next_cursor?: string | null;
@@ -6085,6 +6092,8 @@ export interface components {
             state: components["schemas"]["ReceiverState"];
             /** @description The receiver's type. */
             type: components["schemas"]["ReceiverType"];
+            /** @description Warnings about conditions that probably don't select what was meant. */
+            warnings?: string[];
         };
         /**
          * @description Whether notifications reach a receiver.
@@ -6561,6 +6570,8 @@ export interface components {
         };
         /** @description A request to roll a source back. */
         RollbackSource: {
+            /** @description Whether a source with `separate` may give jobs empty volumes in place of those with data. */
+            accept_empty?: boolean;
             /** @description Whether to prune what that commit does not have, however much would be removed. */
             prune?: boolean;
             /** @description The start of the ID of an applied commit [default: the previous healthy release]. */
@@ -7001,6 +7012,8 @@ export interface components {
             starts_at?: components["schemas"]["Time"] | null;
             /** @description The time when the silence expires. */
             until: components["schemas"]["Time"];
+            /** @description Warnings about conditions that probably don't select what was meant. */
+            warnings?: string[];
         };
         /** @description A variable that defines a key. */
         Source: {
@@ -7343,6 +7356,8 @@ export interface components {
         SubmittedJob: {
             /** @description Whether the submission created this version. */
             changed: boolean;
+            /** @description The image names that stand for another image in this version, as in a plan. */
+            image_changes?: components["schemas"]["FieldChange"][];
             /** @description The job's name in its project. */
             job: string;
             /**
@@ -7484,6 +7499,8 @@ export interface components {
         SyncRowState: "running" | "applied" | "blocked" | "failed" | "superseded";
         /** @description A request for a sync. */
         SyncSource: {
+            /** @description Whether a source with `separate` may give jobs empty volumes in place of those with data. */
+            accept_empty?: boolean;
             /** @description The prefix that the ID of the commit to apply must have. */
             commit?: string | null;
             /** @description Whether to prune, however much would be removed. */
