@@ -21,15 +21,15 @@ use super::volume_handovers::HandoverStore;
 use crate::archive::volume;
 use crate::limits::{VOLUME_RESTORE_FREE_BYTES, VOLUME_STALL_MS};
 use crate::model::validate::is_volume_name;
-use crate::model::volume::VolumeId;
+use crate::model::volume::{VolumeId, VolumeIdentity};
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::{EngineVolumes, Opened, SessionFrame, VolumeAction, VolumeRequest};
 
 /// How long the listing of one volume waits for its probe.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Probes a volume of the engine in the background.
-fn spawn_probe(access: &VolumeAccess, name: String) -> tokio::task::JoinHandle<()> {
+/// Probes a volume of the engine in the background. The result is whether that has worked.
+fn spawn_probe(access: &VolumeAccess, name: String) -> tokio::task::JoinHandle<bool> {
     let runtime = access.runtimes.get("docker").cloned();
     let owner = access.owner.clone();
     tokio::spawn(async move {
@@ -37,7 +37,9 @@ fn spawn_probe(access: &VolumeAccess, name: String) -> tokio::task::JoinHandle<(
             && let Err(error) = probe_volume(&*runtime, &owner, &name, None).await
         {
             tracing::warn!(volume = name, %error, "can't check the contents of a volume");
+            return false;
         }
+        true
     })
 }
 
@@ -108,7 +110,7 @@ impl AgentSession {
             return self.change_volume(action, volume, work).await;
         }
         let EngineAccess { docker, owner, config, tasks, .. } = self.engine().await?;
-        let VolumeRequest { name, project, live, .. } = request;
+        let VolumeRequest { name, project, live, unchecked_identity, .. } = request;
         let output = self.output.clone();
         let clock = self.clock.clone();
         let operation = VolumeOperation { docker, owner, name, project, tasks, output, clock };
@@ -121,7 +123,7 @@ impl AgentSession {
                 self.change_volume(action, volume, work).await
             }
             VolumeAction::Save => tokio::select! {
-                saved = self.save(operation, live) => saved,
+                saved = self.save(operation, live, unchecked_identity) => saved,
                 _ = incoming.message() => Err(disconnected()),
             },
             VolumeAction::Restore => self.restore(operation, &config.data_dir, incoming).await,
@@ -177,9 +179,11 @@ impl AgentSession {
             drop(store.lock_volume(&request.name).await);
         }
         // A save must not take an emptied volume for the data.
+        let mut is_unchecked = false;
         if !request.process && !request.name.is_empty() {
             let probe = spawn_probe(&access, request.name.clone());
-            let _ = tokio::time::timeout(PROBE_TIMEOUT, probe).await;
+            is_unchecked =
+                !matches!(tokio::time::timeout(PROBE_TIMEOUT, probe).await, Ok(Ok(true)));
         }
         let mut volumes = Vec::new();
         for (_, runtime) in
@@ -192,6 +196,7 @@ impl AgentSession {
         }
         let records = DirectoryRecords::new(&access.data_dir, self.offload);
         for volume in &mut volumes {
+            volume.unchecked |= is_unchecked && !volume.process;
             let is_changed = request.changed.contains(&volume.name);
             if request.mark || is_changed {
                 let marked = records.mark(volume, is_changed).await;
@@ -226,13 +231,26 @@ impl AgentSession {
         self.send(Frame::Volumes(EngineVolumes { volumes, anonymous, effect })).await
     }
 
-    async fn save(&self, operation: VolumeOperation, live: bool) -> Result<(), SessionFailure> {
+    async fn save(
+        &self,
+        operation: VolumeOperation,
+        live: bool,
+        unchecked_identity: Option<String>,
+    ) -> Result<(), SessionFailure> {
         let permit = ContainerPermit::acquire(&operation.project)?;
         operation.check_engine().await?;
+        let is_unchecked = match unchecked_identity {
+            Some(identity) => operation.check_disks(&VolumeIdentity(identity)).await?,
+            None => false,
+        };
+        if is_unchecked {
+            let warning = "can't check that its disks are mounted, so its files may be outdated";
+            self.send(Frame::Stderr(warning.into())).await?;
+        }
         let (output, mut chunks) = mpsc::channel(1);
         let saving = detached(async move {
             let _permit = permit;
-            operation.save(live, output).await.inspect_err(|error| {
+            operation.save(live, is_unchecked, output).await.inspect_err(|error| {
                 // A response that has begun can't carry the reason.
                 tracing::warn!(volume = operation.name, %error, "can't save a volume");
             })

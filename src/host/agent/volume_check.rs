@@ -104,6 +104,15 @@ async fn check_identities(runtime: &dyn Runtime, order: &LaunchSpec) -> Result<(
         };
         // If either identity is unknown, the name is all that can be compared.
         if expected.differs_from(&VolumeIdentity(found.identity)) {
+            if found.unchecked {
+                let node = &order.owner.node;
+                let text = format!(
+                    "volume {name} on {node} had a separate disk, so --no-volume-disks does not \
+                     apply; run the agent as root with the engine's directory, or {}",
+                    remedies(name, node, &order.job.project, true)
+                );
+                return Err(RuntimeError::VolumeNotReady(ReportKind::VolumeMissing, text));
+            }
             let mut why = format!("on {} is not the one with its data", order.owner.node);
             if !found.replaced_path.is_empty() {
                 why += &format!(" at its subdirectory {}", found.replaced_path);

@@ -40,7 +40,7 @@ enum RelayFault {
     RemoveVolume(String),
     /// Refuses the images of temporary containers, as an authorization plugin may.
     RefuseImports,
-    /// Also refuses the containers that probe a volume with a task's image, unless this file exists.
+    /// Refuses both kinds of containers that probe a volume, unless this file exists.
     RefuseProbes(PathBuf),
 }
 
@@ -73,7 +73,8 @@ fn relay(mut agent: UnixStream, fault: &RelayFault) -> io::Result<()> {
             RelayFault::RemoveVolume(_) => false,
             RelayFault::RefuseImports => is_import,
             RelayFault::RefuseProbes(permit) => {
-                !permit.exists() && (is_import || text.contains("create?name=orch-volume-probe"))
+                let probes = ["repo=orch-mount-table", "create?name=orch-volume-probe"];
+                !permit.exists() && probes.iter().any(|request| text.contains(request))
             }
         };
         if is_refused {
@@ -446,13 +447,61 @@ fn a_container_waits_if_no_mounts_can_be_read_unless_its_host_has_no_disks() {
     shell.wait("orch status db > status && ! grep 'check that the disks' status");
     std::fs::remove_file(&permit).unwrap();
 
-    shell.run("orch stop db --wait; orch restart db --detach").ok();
+    shell.run("orch stop db --wait").ok();
+    let unchecked = "can't check that its disks are mounted";
+    shell.run(&format!("orch volume save {name} a")).ok().says(&[unchecked]);
+    shell.run(&format!("! orch volume save {name} a")).ok().says(&["a was not replaced"]);
+    shell.run(&format!("mv {data}/starts .; ! orch volume save {name} b")).ok().says(&["is empty"]);
+    shell.run(&format!("mv starts {data} && [ ! -e b ]")).ok();
+    shell.run(&format!("! orch volume restore {name} a")).ok().says(&["may be mounted in it"]);
+    shell.run(&format!("orch volume restore {name}new a --node n1")).ok().says(&["may wait"]);
+
+    shell.run("orch restart db --detach").ok();
     shell.wait("orch status db | grep -v ' healthy ' | grep -e --no-volume-disks");
     shell.run(&format!("[ $(wc -l < {data}/starts) = 1 ]")).ok();
 
     cluster.stop("n1");
-    cluster.arguments("n1").push("--no-volume-disks".to_owned());
+    let root = cluster.path().join("targets").display().to_string();
+    std::fs::create_dir(&root).unwrap();
+    let flags = ["--no-volume-disks", "--volume-root", root.as_str()];
+    cluster.arguments("n1").extend(flags.map(str::to_owned));
     cluster.start_member("n1");
     shell.wait(&format!("[ $(wc -l < {data}/starts) = 2 ]"));
+    shell.run("orch stop db --wait").ok();
+
+    // Backups and moves need a directory that the agent scans.
+    shell.write("pw", "open sesame\n");
+    shell.run(&format!("orch backup put b --to n1:{root}/b --password-file pw --every 3650d")).ok();
+    shell.wait("orch backup run b 2>&1 | grep \"its agent can't reach\"");
+}
+
+#[test]
+fn a_recorded_disk_that_cannot_be_checked_is_not_saved_and_needs_a_reset() {
+    let name = format!("recorded{}", std::process::id());
+    let _volumes = Volumes(name.clone());
+    let mut cluster = quick_server();
+    let permit = cluster.path().join("permit");
+    std::fs::write(&permit, "").unwrap();
+    let data = run_behind_relay(&mut cluster, &name, RelayFault::RefuseProbes(permit.clone()));
+    let shell = Shell::admin(&cluster);
+    shell.run(&format!("orch stop db --wait; cp -a {data} disk")).ok();
+    let disk = BindMount::new(&shell, "disk", &data);
+    shell.run("orch restart db --detach").ok();
+    shell.wait("[ $(wc -l < disk/starts) = 2 ]");
+    shell.run("orch stop db --wait").ok();
+    std::fs::remove_file(&permit).unwrap();
+    drop(disk);
+    shell.run(&format!("! orch volume save {name} a")).ok().says(&["had a separate disk"]);
+
+    cluster.stop("n1");
+    cluster.arguments("n1").push("--no-volume-disks".to_owned());
+    cluster.start_member("n1");
+    shell.run("orch restart db --detach").ok();
+    shell.wait(&format!("orch status db | grep 'may be outdated: orch volume reset {name}'"));
+    shell.run(&format!("[ $(wc -l < {data}/starts) = 1 ]")).ok();
+    shell.run(&format!("orch volume reset {name}")).ok();
+    shell.wait(&format!("[ $(wc -l < {data}/starts) = 2 ]"));
+    shell.run("orch stop db --wait; orch restart db --detach").ok();
+    shell.wait(&format!("[ $(wc -l < {data}/starts) = 3 ]"));
     shell.run("orch stop db --wait").ok();
 }

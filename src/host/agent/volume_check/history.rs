@@ -7,6 +7,7 @@
 //! identity, since an operator has moved the files there.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -66,6 +67,11 @@ pub(super) struct DirectoryVersion {
 impl DirectoryVersion {
     fn new(label: &VolumeIdentity) -> Self {
         Self { label: label.clone(), ..Self::default() }
+    }
+
+    /// Whether it stands for directories that neither a scan nor a probe has seen.
+    pub(super) fn is_unchecked(&self) -> bool {
+        self.emptied_from.is_some() && self.directories.is_empty() && self.layouts.is_empty()
     }
 
     fn record_layout(&mut self, layout: DiskLayout) {
@@ -271,6 +277,14 @@ impl DirectoryHistory {
         mut found: DirectoryMap,
         has_entry_before: impl Fn(&str, Duration) -> bool,
     ) {
+        // The disks that could not be checked are all there.
+        if let [.., known, last] = self.versions.as_slice()
+            && last.is_unchecked()
+            && known.layouts.is_empty()
+            && known.is_shown_by(&found)
+        {
+            self.versions.pop();
+        }
         // A mount that was there before a task's FUSE server stays the operator's.
         for (path, now) in &mut found {
             let last = self.versions.last().and_then(|last| last.directories.get(path));
@@ -320,6 +334,26 @@ impl DirectoryHistory {
         };
         current.record_layout(probe.layout);
         self.push(current);
+    }
+
+    /// Whether the data of the volume that was listed with this identity was on a separate disk.
+    pub(crate) fn has_disk(&self, listed: &VolumeIdentity, directory: &Path) -> bool {
+        let current = self.current(&self.label_of(listed));
+        current.filter(|one| one.emptied_from.is_none()).is_some_and(|one| {
+            one.directories.values().any(|facts| facts.is_disk)
+                || one.layouts.last().is_some_and(|layout| layout.has_disk(directory))
+        })
+    }
+
+    /// Gives a volume whose disk can't be checked another identity, which only a reset accepts.
+    pub(super) fn observe_unchecked(&mut self, listed: &VolumeIdentity, directory: &Path) {
+        let label = self.label_of(listed);
+        if self.has_disk(listed, directory)
+            && let Some(known) = self.current(&label)
+        {
+            let unchecked = known.emptied(&label, DirectoryMap::new());
+            self.push(unchecked);
+        }
     }
 
     fn push(&mut self, current: DirectoryVersion) {
@@ -562,6 +596,34 @@ mod tests {
             observe(&mut history, words);
             assert_eq!(probe(&mut history, "=top", 1), has_disk, "{words}");
         }
+    }
+
+    #[test]
+    fn a_recorded_disk_that_cannot_be_checked_needs_a_reset() {
+        let label = VolumeIdentity::assigned("data");
+        let is_replaced = |history: &mut DirectoryHistory| {
+            history.observe_unchecked(&label, Path::new("/volumes/db/_data"));
+            history.current(&label).unwrap().emptied_from.is_some()
+        };
+        for (words, depth, has_disk) in [
+            ("=/volumes/db/_data,7 tmp=/", 2, false),
+            ("=/db/_data,7", 3, false),
+            ("=/db/_data,7", 5, true),
+            ("=/,2", 0, true),
+            ("=/db/_data,7 wal=/,2", 0, true),
+        ] {
+            let mut history = DirectoryHistory::default();
+            probe(&mut history, words, depth);
+            assert_eq!(is_replaced(&mut history), has_disk, "{words}");
+            assert!(!probe(&mut history, words, depth), "{words}");
+        }
+        let mut history = DirectoryHistory::default();
+        observe(&mut history, "=disk+");
+        assert!(is_replaced(&mut history));
+        assert_eq!(observe(&mut history, "=disk+"), label.0);
+        assert!(is_replaced(&mut history) && is_replaced(&mut history));
+        history.record_start();
+        assert!(!is_replaced(&mut history));
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! What an agent learns through the engine about a volume whose directory it can't reach.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
@@ -49,6 +50,18 @@ impl DiskLayout {
     pub(super) fn detail(&self) -> (bool, usize) {
         let words = self.keys.values().flat_map(|key| key.split(' '));
         (self.depth > 0, words.filter(|word| *word != UNKNOWN_WORD).count())
+    }
+
+    /// Whether a disk is mounted for the volume in this `directory` of the host alone.
+    pub(super) fn has_disk(&self, directory: &Path) -> bool {
+        let own = directory.strip_prefix(directory.ancestors().nth(2).unwrap_or(directory));
+        // A key begins with the path in its file system. That of a tmpfs has nothing else.
+        let is_disk = |(path, key): (&String, &String)| {
+            key.split_once(' ').is_some_and(|(root, _)| {
+                path != TOP || !own.as_ref().is_ok_and(|own| Path::new(root).ends_with(own))
+            })
+        };
+        self.depth >= directory.components().count() || self.keys.iter().any(is_disk)
     }
 
     /// Whether it lacks a disk that a scan has found, or that the host is set up to mount.

@@ -132,6 +132,7 @@ impl DirectoryRecords {
         let history = self.change(&id, observe).await?;
         if let Some(current) = history.current(&label) {
             volume.emptied_from = current.emptied_from.clone().unwrap_or_default().0;
+            volume.unchecked = current.is_unchecked();
             let paths = history.replaced_paths(&label);
             volume.replaced_path = paths.first().map(ToString::to_string).unwrap_or_default();
             volume.identity = current.identity.clone().unwrap_or(label).0;
@@ -175,6 +176,16 @@ impl DirectoryRecords {
         probe: VolumeProbe,
     ) {
         self.update(volume, move |history| history.observe_probe(&listed, probe)).await;
+    }
+
+    /// Records that no probe can run, so that a volume which had a disk counts as replaced.
+    pub(crate) async fn record_unchecked(
+        &self,
+        volume: &VolumeId,
+        listed: VolumeIdentity,
+        directory: PathBuf,
+    ) {
+        self.update(volume, move |history| history.observe_unchecked(&listed, &directory)).await;
     }
 
     /// Whether a task has had a subpath of the volume with this label.

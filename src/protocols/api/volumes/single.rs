@@ -147,6 +147,14 @@ impl VolumeTarget {
         Some(&self.catalog.state.volumes().inactive_copy(&self.node.name, &named)?.status)
     }
 
+    /// Its identity, if its node could not check its disks and a start would wait for that.
+    fn unchecked_identity(&self) -> Option<String> {
+        let (id, copy) = copy_of(&self.volume, &self.node.name);
+        let known = self.catalog.state.volumes().get(&id).and_then(|one| one.copies.get(&copy));
+        let is_disposable = known.is_some_and(|known| known.is_disposable);
+        (self.volume.unchecked && !is_disposable).then(|| self.volume.identity.clone())
+    }
+
     /// Refuses a copy that a move writes or removes.
     fn check_whole(&self) -> Result<(), Problem> {
         match self.inactive_status() {
@@ -545,6 +553,7 @@ pub(crate) async fn reset_volume(
 }
 
 /// Reads a volume as a compressed tar archive. The containers that use it are paused meanwhile.
+/// If its files may be outdated, the header `Orch-Warning` says so.
 #[utoipa::path(
     get, path = "/v1/volumes/{name}/archive", tag = "volumes",
     params(("name" = String, Path, description = "The volume's name in the engine"), SaveVolume),
@@ -572,9 +581,15 @@ pub(crate) async fn save_volume(
     }
     // An outdated copy has no task to pause, and a move back must not replace it during the save.
     let live = query.live && target.inactive_status().is_none();
-    let request = VolumeRequest { live, ..target.request(VolumeAction::Save) };
-    match open(&context, &target.node, request).await? {
-        (session, Frame::Stdout(first)) => {
+    let unchecked_identity = target.unchecked_identity();
+    let request = VolumeRequest { live, unchecked_identity, ..target.request(VolumeAction::Save) };
+    let (mut session, mut first) = open(&context, &target.node, request).await?;
+    if let Frame::Stderr(warning) = &first {
+        headers.insert(WARNING_HEADER, HeaderValue::from_bytes(warning).map_err(|_| unexpected())?);
+        first = session.next_frame().await.map_err(Problem::from)?;
+    }
+    match first {
+        Frame::Stdout(first) => {
             Ok((headers, files::stream("application/gzip", first, session, slot)).into_response())
         }
         _ => Err(unexpected().into()),
@@ -612,7 +627,7 @@ pub(crate) async fn restore_volume(
         if !query.dry_run {
             check_agent(&restore.node, restore.is_process)?;
             upload::run(&context, &caller, restore.order, body).await?;
-            return Ok(Json(restore.reply));
+            return Ok(Json(with_disk_warning(&context, &restore.node, restore.reply).await));
         }
         let orders = std::slice::from_ref(&restore.order);
         context.newest().await?.state.check_operations(orders).map_err(Problem::from)?;
@@ -623,5 +638,29 @@ pub(crate) async fn restore_volume(
         return Ok(Json(restore.reply));
     }
     files::upload(&context, session, body).await?;
-    Ok(Json(restore.record(&context, &caller, None).await?))
+    let node = restore.node.clone();
+    let reply = restore.record(&context, &caller, None).await?;
+    Ok(Json(with_disk_warning(&context, &node, reply).await))
+}
+
+/// Warns of a new volume whose disks can't be checked. The agent replaces no such volume.
+async fn with_disk_warning(
+    context: &Context,
+    node: &Node,
+    mut reply: VolumeRestored,
+) -> VolumeRestored {
+    if !reply.replaced
+        && let Ok(listed) = on_node(context, node, &reply.name, false).await
+        && listed.iter().any(|one| one.unchecked)
+    {
+        let text = format!(
+            "can't check that the disks of volume {} are mounted on {}, so its jobs may wait",
+            reply.name, reply.node
+        );
+        reply.warning = Some(match reply.warning.take() {
+            Some(other) => format!("{text}; {other}"),
+            None => text,
+        });
+    }
+    reply
 }

@@ -26,14 +26,16 @@ pub struct VolumeOrigin {
     pub name: String,
 }
 
-/// Compresses the tar stream of a volume.
+/// Compresses the tar stream of a volume. Returns whether it has a regular file or a link outside
+/// of `lost+found`.
 ///
 /// # Errors
 /// The stream is not valid or incomplete, or `to` fails.
-pub fn write(origin: &VolumeOrigin, tar: impl Read, to: impl Write) -> io::Result<()> {
+pub fn write(origin: &VolumeOrigin, tar: impl Read, to: impl Write) -> io::Result<bool> {
     let mut encoder = encoder(origin, to);
-    check_tar(tar, &mut encoder)?;
-    encoder.finish()?.flush()
+    let has_files = check_tar(tar, &mut encoder)?;
+    encoder.finish()?.flush()?;
+    Ok(has_files)
 }
 
 pub(super) fn encoder<W: Write>(origin: &VolumeOrigin, to: W) -> GzEncoder<W> {
@@ -54,7 +56,7 @@ pub fn verify(file: impl Read) -> io::Result<VolumeOrigin> {
     });
     let origin = origin.ok_or_else(|| io::Error::other("not a file of orch volume save"))?;
     let checked =
-        check_tar(&mut decoder, io::sink()).and_then(|()| match decoder.get_mut().fill_buf()? {
+        check_tar(&mut decoder, io::sink()).and_then(|_| match decoder.get_mut().fill_buf()? {
             [] => Ok(origin),
             _ => Err(io::Error::other("data after its end")),
         });
@@ -83,10 +85,12 @@ fn is_inside(path: &Path) -> bool {
         && path.components().all(|part| matches!(part, Component::Normal(_)))
 }
 
-fn check_tar(from: impl Read, copy: impl Write) -> io::Result<()> {
+fn check_tar(from: impl Read, copy: impl Write) -> io::Result<bool> {
     let budget = Cell::new(HEADER_BYTES_MAX);
     let mut archive = Archive::new(Tee { from, copy, budget: &budget });
     let mut has_root = false;
+    let mut has_files = false;
+    let recovered = Path::new(DIRECTORY).join("lost+found");
     for entry in archive.entries()? {
         let mut entry = entry?;
         let path = entry.path()?;
@@ -102,6 +106,7 @@ fn check_tar(from: impl Read, copy: impl Write) -> io::Result<()> {
         if !is_valid {
             return Err(io::Error::other(format!("unexpected entry {path:?}")));
         }
+        has_files |= (kind.is_file() || kind.is_symlink()) && !path.starts_with(&recovered);
         budget.set(u64::MAX);
         io::copy(&mut entry, &mut io::sink())?;
         budget.set(HEADER_BYTES_MAX);
@@ -112,7 +117,7 @@ fn check_tar(from: impl Read, copy: impl Write) -> io::Result<()> {
     if !has_root || rest.len() < BLOCK_BYTES || rest.iter().any(|byte| *byte != 0) {
         return Err(io::Error::other("the tar archive is incomplete"));
     }
-    Ok(())
+    Ok(has_files)
 }
 
 #[cfg(test)]
@@ -138,7 +143,7 @@ mod tests {
     fn saved(tar: &[u8]) -> io::Result<Vec<u8>> {
         let origin = VolumeOrigin { project: "shop".into(), name: "shop_data".into() };
         let mut file = Vec::new();
-        write(&origin, tar, &mut file).map(|()| file)
+        write(&origin, tar, &mut file).map(|_| file)
     }
 
     #[test]

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::inspection::{id_of, volumes_on};
+use super::inspection::id_of;
 use super::listings::list;
 use super::transfer::{TransferSession, request};
 use crate::model::name::NodeName;
@@ -146,20 +146,26 @@ impl VolumeMoves {
         else {
             return Ok(());
         };
-        let listed = volumes_on(&self.0, &state, new).await?;
+        // Only a listing by name checks the disks of a volume that its agent can't reach.
+        let name = named.name.clone();
+        let request = VolumeRequest { name, process: named.is_process, ..VolumeRequest::default() };
+        let listed = list(&self.0, new, request).await.map_err(|why| {
+            OperationError::Interrupted(format!("can't list the volumes of {new}: {why}"))
+        })?;
         let (id, copy) = CopyId::parse(named, new);
         // A copy only has the data of its move once its sealed copy is exchanged.
         let has_data = listed.iter().any(|found| {
             let marks = found.marks.as_ref();
             let mark = marks.and_then(|marks| state.compare_marks(&id, &copy, &marks.times));
             found.name == named.name
+                && !found.unchecked
                 && mark != Some(ListedMark::RolledBack)
                 && found.identity == current.0
                 && found.staged.iter().all(|staged| !staged.sealed)
         });
         if !has_data {
             return Err(OperationError::Interrupted(format!(
-                "volume {} is missing on {new}",
+                "volume {} is missing on {new}, or its disks can't be checked",
                 named.name
             )));
         }

@@ -235,6 +235,7 @@ fn describe(volume: &Value, owner: &TaskOwner, is_dated: bool) -> Option<EngineV
         staged: Vec::new(),
         emptied_from: String::new(),
         replaced_path: String::new(),
+        unchecked: false,
         marks: None,
     })
 }

@@ -1,9 +1,10 @@
 //! Checks the disks of a volume through the engine, if the agent can't reach its directory.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
+use super::VolumeOperation;
 use super::list::has_driver;
 use super::mount_table::{probe_with_host_shell, probe_with_image};
 use crate::agent::docker::engine::Docker;
@@ -66,27 +67,57 @@ impl Docker {
             }
             probed = probe_with_image(&self.engine, owner, name, image).await;
         }
+        let identity = VolumeIdentity(listed.identity);
         match probed {
-            Ok(probe) => records.record_probe(&id, VolumeIdentity(listed.identity), probe).await,
+            Ok(probe) => records.record_probe(&id, identity, probe).await,
             Err(why @ RuntimeError::Unavailable(_)) => return Err(why),
-            Err(why) => return self.check_without_mounts(owner, name, &why).await,
+            Err(why) => {
+                return self.check_without_mounts(owner, &id, &identity, directory, &why).await;
+            }
         }
         Ok(())
     }
 
-    /// Refuses a volume whose mounts can't be read, unless it can have no disk.
+    async fn has_recorded_disk(
+        &self,
+        id: &VolumeId,
+        listed: &VolumeIdentity,
+        directory: &str,
+    ) -> Result<bool, RuntimeError> {
+        let records = DirectoryRecords::new(&self.settings.data_dir, Offload::Threads);
+        let history = records.history(id).await;
+        let history = history.map_err(|why| RuntimeError::Failed(why.to_string()))?;
+        Ok(history.has_disk(listed, Path::new(directory)))
+    }
+
+    /// Refuses a volume whose mounts can't be read, unless it can have no disk, or counts as
+    /// replaced from now on.
     async fn check_without_mounts(
         &self,
         owner: &TaskOwner,
-        name: &str,
+        id: &VolumeId,
+        listed: &VolumeIdentity,
+        directory: &str,
         why: &RuntimeError,
     ) -> Result<(), RuntimeError> {
+        let name = &id.name;
         let info: Value = self.engine.get("/info").await?;
         // Its virtual machine has all volumes and their labels on one disk.
-        if self.settings.no_volume_disks || info["OperatingSystem"] == "Docker Desktop" {
+        if info["OperatingSystem"] == "Docker Desktop" {
             return Ok(());
         }
-        if matches!(why, RuntimeError::VolumeNotReady(..)) {
+        let is_timeout = matches!(why, RuntimeError::VolumeNotReady(..));
+        if self.settings.no_volume_disks {
+            if !is_timeout {
+                let records = DirectoryRecords::new(&self.settings.data_dir, Offload::Threads);
+                records.record_unchecked(id, listed.clone(), directory.into()).await;
+            }
+            // The record is read again, since its write may have failed.
+            if !self.has_recorded_disk(id, listed, directory).await? {
+                return Ok(());
+            }
+        }
+        if is_timeout {
             return Err(unread_mounts(name, why, None));
         }
         let root = info["DockerRootDir"].as_str().unwrap_or("/var/lib/docker");
@@ -96,5 +127,30 @@ impl Docker {
             owner.node
         );
         Err(unread_mounts(name, why, Some(&remedy)))
+    }
+}
+
+impl VolumeOperation {
+    /// Probes a volume that was `listed` as unchecked, for a save. Returns whether it still is, and
+    /// refuses it if it then had a disk.
+    pub(crate) async fn check_disks(&self, listed: &VolumeIdentity) -> Result<bool, RuntimeError> {
+        let Self { docker, owner, name, .. } = self;
+        let probed = docker.probe_unreachable(owner, name, None).await;
+        let found = docker.list_volumes(owner, name, false).await?.pop();
+        if found.is_none_or(|found| listed.differs_from(&VolumeIdentity(found.identity))) {
+            return Err(RuntimeError::Refused(format!(
+                "volume {name} on {} is not the one with its data; see: orch volume status {name}",
+                owner.node
+            )));
+        }
+        let Err(why) = probed else { return Ok(false) };
+        let volume = self.inspect().await?.unwrap_or_default();
+        let directory = volume["Mountpoint"].as_str().unwrap_or_default();
+        let id = VolumeId { name: name.clone(), is_process: false };
+        if docker.has_recorded_disk(&id, listed, directory).await? {
+            let text = format!("volume {name} had a separate disk, and was not saved: {why}");
+            return Err(RuntimeError::Refused(text));
+        }
+        Ok(true)
     }
 }

@@ -13,10 +13,12 @@ use crate::archive::volume::{self, DIRECTORY, VolumeOrigin};
 use crate::limits::{SESSION_CHUNK_BYTES, SESSION_QUEUE_MAX, VOLUME_STALL_MS};
 
 impl VolumeOperation {
-    /// Sends the file to `output`; ends early when its receiver is dropped.
+    /// Sends the file to `output`; ends early when its receiver is dropped. If the volume
+    /// `is_unchecked`, an empty one is refused, since nothing shows that it never had files.
     pub(crate) async fn save(
         &self,
         live: bool,
+        is_unchecked: bool,
         output: mpsc::Sender<Bytes>,
     ) -> Result<(), RuntimeError> {
         let guards = if live { Vec::new() } else { self.lock().await? };
@@ -32,12 +34,24 @@ impl VolumeOperation {
         let ended = pause.end().await;
         drop(guards);
         // Only now is the file complete.
-        let last = last.and_then(|last| ended.map(|()| last))?;
+        let (last, has_files) = last.and_then(|last| ended.map(|()| last))?;
+        if is_unchecked && !has_files {
+            return Err(RuntimeError::Refused(format!(
+                "volume {} on {} is empty, and its disk may not be mounted; run the agent as root \
+                 with the engine's directory, or with --no-volume-disks if no volume there has a \
+                 separate disk",
+                self.name, self.owner.node
+            )));
+        }
         output.send(last).await.map_err(|_| RuntimeError::Cancelled)
     }
 
-    /// Sends all but the last chunk, which it returns.
-    async fn copy(&self, from: &str, output: &mpsc::Sender<Bytes>) -> Result<Bytes, RuntimeError> {
+    /// Sends all but the last chunk, which it returns with whether the volume has files.
+    async fn copy(
+        &self,
+        from: &str,
+        output: &mpsc::Sender<Bytes>,
+    ) -> Result<(Bytes, bool), RuntimeError> {
         let (tar, chunks) = mpsc::channel(SESSION_QUEUE_MAX);
         let (sink, mut compressed) = mpsc::channel(1);
         let origin = VolumeOrigin { project: self.project.clone(), name: self.name.clone() };
@@ -67,7 +81,7 @@ impl VolumeOperation {
         };
         let ((), last) = tokio::try_join!(read, send)?;
         let written = compressing.await.unwrap_or_else(|panic| Err(panic.into()));
-        written.map(|()| last).map_err(|error| {
+        written.map(|has_files| (last, has_files)).map_err(|error| {
             RuntimeError::Failed(format!("can't read volume {}: {error}", self.name))
         })
     }

@@ -10,11 +10,13 @@ use http::Method;
 use serde_json::Value;
 use tokio::time::Instant;
 
+use super::list::has_driver;
 use crate::agent::docker::client::Client as Engine;
 use crate::agent::docker::engine::{Docker, LABEL_CLUSTER, LABEL_NODE, error};
 use crate::agent::docker::owners::{LABEL_CREATOR, LABEL_IDENTITY};
 use crate::agent::launch_spec::TaskOwner;
 use crate::agent::runtime::{RuntimeError, RuntimeFuture};
+use crate::agent::volume_check::is_reachable;
 use crate::agent::volume_staging::{staged_copies, wait_for_exchange};
 use crate::agent::volume_store::{
     VolumeDirectory, VolumeStore, blocking, check_removable, no_access,
@@ -120,7 +122,12 @@ impl VolumeStore for Docker {
             };
             let found = self.engine.get(&format!("/volumes/{name}")).await?;
             let found = self.anonymous.with_labels(found).await;
-            let path = found["Mountpoint"].as_str().unwrap_or_default().into();
+            let path = PathBuf::from(found["Mountpoint"].as_str().unwrap_or_default());
+            let scanned = path.clone();
+            // Without a scan, its identity does not show that its disks are mounted.
+            if !has_driver(&found) && !blocking(move || Ok(is_reachable(&scanned))).await? {
+                return Err(no_access(&format!("its agent can't reach {}", path.display())));
+            }
             Ok(VolumeDirectory { path, labels: found["Labels"].to_string() })
         })
     }

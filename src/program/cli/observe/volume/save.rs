@@ -17,6 +17,8 @@ use crate::output::format::bytes;
 use crate::output::warn;
 use crate::view::volume::{SaveVolume, VolumeCopyState, VolumeRow};
 
+const WARNING_HEADER: &str = "orch-warning";
+
 #[derive(Serialize)]
 struct SavedFile<'v> {
     name: &'v str,
@@ -57,7 +59,8 @@ pub(super) async fn one(
     }
     // Unlike for a list, a closed pipe is a failure.
     let closed = |_| Failure::failed("can't write the whole archive to standard output");
-    download(volume, live, context, |chunk| context.output.bytes(chunk).map_err(closed)).await
+    let write = |chunk: &[u8]| context.output.bytes(chunk).map_err(closed);
+    download(volume, live, None, context, write).await
 }
 
 /// Saves as many as it can, and fails if any is missing.
@@ -143,7 +146,8 @@ async fn to_file<'v>(
     let partial =
         tempfile::Builder::new().prefix("volume-").suffix(".partial").tempfile_in(directory);
     let mut partial = partial.map_err(failed)?;
-    download(volume, live, context, |chunk| partial.write_all(chunk).map_err(failed)).await?;
+    let write = |chunk: &[u8]| partial.write_all(chunk).map_err(failed);
+    download(volume, live, Some(file), context, write).await?;
     let finish = || {
         partial.as_file().sync_all()?;
         verify(partial.reopen()?)?;
@@ -154,9 +158,11 @@ async fn to_file<'v>(
     Ok(SavedFile { name, project, node, file: shown, bytes: finish().map_err(failed)? })
 }
 
+/// Refuses contents that may be outdated if they would replace `file`.
 async fn download(
     volume: &VolumeRow,
     live: bool,
+    file: Option<&Path>,
     context: &Context,
     mut write: impl FnMut(&[u8]) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
@@ -174,7 +180,16 @@ async fn download(
     };
     let call =
         ApiCall::get(["volumes", name, "archive"]).query(&query).streaming("application/gzip");
-    let mut chunks = byte_stream(context.client.send(call).await?);
+    let response = context.client.send(call).await?;
+    if let Some(why) = response.headers().get(WARNING_HEADER).and_then(|text| text.to_str().ok()) {
+        let warning = format!("volume {name} on {node}: {why}");
+        if let Some(file) = file.filter(|file| file.exists()) {
+            let text = format!("{warning}; {} was not replaced: name a new file", file.display());
+            return Err(Failure::failed(text));
+        }
+        warn(&warning);
+    }
+    let mut chunks = byte_stream(response);
     while let Some(chunk) = chunks.next().await {
         write(&chunk.map_err(|failure| {
             Failure::failed(format!(
