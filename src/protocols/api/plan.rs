@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use axum::Extension;
 use axum::extract::State;
+use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Response};
 
 use super::images::{self, ImageChanges};
@@ -24,6 +25,7 @@ use crate::control::admission::{
 use crate::control::{Caller, Context, Problem, blocking, project, work_queues};
 use crate::env::work::Cancellation;
 use crate::http::extract::Params;
+use crate::http::older_program::OlderProgram;
 use crate::http::reply::{Indexed, ProblemResponse};
 use crate::http::routes::{Route, route};
 use crate::jobfile::passwords::Passwords;
@@ -38,6 +40,7 @@ use crate::model::policy::ScanVerdict;
 use crate::model::secret::SecretId;
 use crate::model::time::{Millis, Timestamp};
 use crate::planner::{GROUP_PLACEMENT_DELAY, PlanInputs, PlanScope, plan};
+use crate::query::image_differences::can_push;
 use crate::query::job::{unplaced, warnings};
 use crate::query::passwords::{self, PlanPasswords};
 use crate::query::volumes::{submission as volume_warnings, unused_data};
@@ -60,11 +63,13 @@ pub(super) async fn plan_jobs(
     State(context): State<Context>,
     Extension(caller): Extension<Caller>,
     Params(query): Params<PlanQuery>,
+    headers: HeaderMap,
     file: JobFileBody,
 ) -> Result<Response, ProblemResponse> {
     let of_file =
         JobSubmission::of_file(&context, file, project(query.project.as_deref())?).await?;
-    let submission = JobSubmission { pull: query.pull, ..of_file };
+    let older_program = OlderProgram::of(&headers);
+    let submission = JobSubmission { pull: query.pull, older_program, ..of_file };
     let Indexed(index, plan) =
         plan_submission(&context, &caller, submission, query.consistency, query.show_passwords)
             .await?;
@@ -102,6 +107,9 @@ pub(super) async fn plan_submission(
         ignored.extend(passwords::keep_stored(caller, &view.state, spec)?);
     }
     crate::control::admission::fill_hidden(caller, &view.state, &mut submission.jobs)?;
+    submission.keep_unknown_guards(&view.state);
+    // Older programs stop the services of a changed network once this plan has succeeded.
+    submission.check_unpushed_builds(&view.state)?;
     keep_directory_volumes(&view.state, &mut submission.jobs);
     check_directories(&view.state, &submission.jobs)?;
     let submission = Arc::new(submission);
@@ -152,7 +160,7 @@ pub(super) async fn plan_submission(
     {
         plan.warnings.extend(warnings);
     }
-    node_images::add_to(context, tasks, &mut jobs).await;
+    node_images::add_to(context, tasks, can_push(&view.state), &mut jobs).await;
     Ok(Indexed(view.applied_index, ReleasePlan { jobs, removals }))
 }
 

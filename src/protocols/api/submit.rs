@@ -2,6 +2,7 @@
 //! job files.
 
 pub(super) mod migrations;
+mod older_callers;
 mod propose;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -155,6 +156,8 @@ pub(crate) struct JobSubmission {
     /// The exact images of pushed names, by their normalized form.
     pub(crate) pushed: BTreeMap<String, PushedImage>,
     pub(crate) if_version: Option<u64>,
+    /// The sender, if it is the command line of an older release.
+    pub(crate) older_program: Option<OlderProgram>,
     /// The size of the request.
     pub(crate) bytes: usize,
 }
@@ -211,8 +214,10 @@ pub(super) async fn submit_jobs(
 ) -> Result<Json<SubmitReply>, ProblemResponse> {
     let of_file =
         JobSubmission::of_file(&context, file, project(query.project.as_deref())?).await?;
-    let submission = JobSubmission { pull: query.pull, if_version: query.if_version, ..of_file };
-    if OlderProgram::of(&headers).is_some() {
+    let older_program = OlderProgram::of(&headers);
+    let submission =
+        JobSubmission { pull: query.pull, if_version: query.if_version, older_program, ..of_file };
+    if older_program.is_some() {
         let state = context.consensus.views().borrow().state.clone();
         caller.may_send_migration = migrations::needs_other_file(&state, &submission.jobs);
     }
@@ -252,10 +257,8 @@ pub(super) async fn submit(
     context: &Context,
     caller: &Caller,
     key: Option<String>,
-    submission: JobSubmission,
+    mut submission: JobSubmission,
 ) -> Result<SubmitReply, Problem> {
-    let submission = Arc::new(submission);
-    let jobs = &submission.jobs;
     let bytes = submission.bytes;
     let mut state = context.consensus.views().borrow().state.clone();
     // What they are checked against may have been written just now, at another server.
@@ -271,11 +274,15 @@ pub(super) async fn submit(
         || submission.pull
         || !submission.pushed.is_empty()
         || !caller.may_all()
-        || jobs.iter().any(takes);
+        || submission.jobs.iter().any(takes);
     if needs_newest {
         state = context.newest().await?.state;
     }
+    submission.keep_unknown_guards(&state);
+    let submission = Arc::new(submission);
+    let jobs = &submission.jobs;
     let admitted = admit(context, caller, &state, jobs.clone(), MissingSecret::Refuse).await?;
+    submission.check_unpushed_builds(&state)?;
     submission.check_removals(caller, Verb::Write)?;
     if submission.if_version.is_some() && jobs.len() > 1 {
         return Err(Problem::bad_request(

@@ -9,6 +9,8 @@ use crate::model::job::TaskSpec;
 use crate::model::name::{NodeName, ProjectName};
 use crate::model::node::NodeSpec;
 use crate::query::allocation::newest;
+use crate::query::pushed_image::old_agents;
+use crate::state::format::Rule;
 use crate::state::{Job, State};
 
 /// The different images of one name that are compared with each other.
@@ -46,10 +48,14 @@ pub(crate) fn warnings(state: &State, job: &Job) -> Vec<String> {
             let attempts = earlier.into_iter().chain([alloc]);
             lacking.extend(attempts.filter(|one| lacks_image(one, task)).map(|one| &one.node));
         }
+        if images.len() < 2 && lacking.is_empty() {
+            continue;
+        }
+        let remedy = copy_remedy(can_push(state), &spec.project, name);
         let images = Vec::from_iter(images.into_values());
-        warnings.extend(difference_warning(&spec.project, name, &images));
+        warnings.extend(difference_warning(name, &images, &remedy));
         let lacking = Vec::from_iter(lacking);
-        warnings.extend(missing_warning(&spec.project, name, &lacking, "can't be pulled"));
+        warnings.extend(missing_warning(name, &lacking, "can't be pulled", &remedy));
     }
     warnings.dedup();
     warnings
@@ -70,11 +76,21 @@ fn lacks_image(alloc: &Allocation, task: &TaskSpec) -> bool {
         && reported.error.contains(&format!("image {}", repository(name)))
 }
 
+/// Whether the cluster stores pushed images, and all nodes can load them.
+pub fn can_push(state: &State) -> bool {
+    state.has(Rule::PushedImages) && old_agents(state).is_none()
+}
+
+/// How an image gets to the nodes without a registry.
+pub fn copy_remedy(can_push: bool, project: &ProjectName, name: &str) -> String {
+    if can_push { push_command(project, name) } else { "docker save and docker load".to_owned() }
+}
+
 /// The warning if some of the images that nodes have under a name differ.
 pub fn difference_warning(
-    project: &ProjectName,
     name: &str,
     images: &[(&NodeSpec, &Image)],
+    remedy: &str,
 ) -> Option<String> {
     let images = &images[..images.len().min(IMAGES_COMPARED)];
     let find = |wanted: ImageDifference| {
@@ -93,27 +109,20 @@ pub fn difference_warning(
     let both = both.map(|(node, image)| format!("{} on {}", image.reference.short(), node.name));
     let pull = if names_registry(name) { ", or orch run with --pull" } else { "" };
     Some(format!(
-        "image {name} {verb} between nodes: {}; to run the same on all: {}{pull}",
-        both.join(", "),
-        push_command(project, name)
+        "image {name} {verb} between nodes: {}; to run the same on all: {remedy}{pull}",
+        both.join(", ")
     ))
 }
 
 /// The warning if there are nodes that lack an image; `why` says why they don't get it.
-pub fn missing_warning(
-    project: &ProjectName,
-    name: &str,
-    nodes: &[&NodeName],
-    why: &str,
-) -> Option<String> {
+pub fn missing_warning(name: &str, nodes: &[&NodeName], why: &str, remedy: &str) -> Option<String> {
     if nodes.is_empty() {
         return None;
     }
     let shown = Vec::from_iter(nodes.iter().take(NODES_SHOWN).map(|node| node.as_str()));
     let more = if nodes.len() > NODES_SHOWN { " and others" } else { "" };
     Some(format!(
-        "image {name} is missing on {}{more}, and {why}; to send your own build: {}",
-        shown.join(", "),
-        push_command(project, name)
+        "image {name} is missing on {}{more}, and {why}; to send your own build: {remedy}",
+        shown.join(", ")
     ))
 }

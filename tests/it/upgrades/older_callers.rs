@@ -16,6 +16,23 @@ fn an_older_caller_gets_its_result_or_a_refusal() {
     a_save_is_whole_or_refused(&cluster, &http);
     a_restore_keeps_no_changed_topic_silently(&cluster, &http);
     a_second_token_repeats_nothing(&cluster, &http);
+    only_a_newer_program_drops_the_guard_of_a_file(&http);
+}
+
+fn only_a_newer_program_drops_the_guard_of_a_file(http: &Http) {
+    let submit = |program: &str, bind: &str| {
+        let mount = format!("type: bind, source: /srv/a.conf, target: /a.conf, bind: {{ {bind} }}");
+        let job = format!(
+            "{{ job: app, replicas: 0, image: 'app:1', legacy_environment: compose, \
+             volumes: [{{ {mount}, read_only: true }}] }}"
+        );
+        let headers = [("user-agent", program), ("content-type", "application/yaml")];
+        let reply = http.send("POST", "/v1/jobs", &headers, job.into_bytes()).unwrap();
+        reply.ok().value()["jobs"][0]["version"].take()
+    };
+    assert_eq!(submit("orch/0.5.0", "create_host_path: /srv/a.conf, file: true"), 1);
+    assert_eq!(submit("orch/0.4.0", "create_host_path: /srv"), 1);
+    assert_eq!(submit("orch/0.5.0", "create_host_path: /srv"), 2);
 }
 
 fn save(http: &Http, program: &str) -> Reply {

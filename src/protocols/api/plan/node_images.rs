@@ -21,7 +21,7 @@ use crate::model::name::{NodeName, ProjectName};
 use crate::model::node::{Node, NodeState};
 use crate::model::policy::images;
 use crate::planner::scheduler::refusal_when_empty;
-use crate::query::image_differences::{difference_warning, missing_warning};
+use crate::query::image_differences::{copy_remedy, difference_warning, missing_warning};
 use crate::rpc::AgentErrorCode;
 use crate::server::{AgentCallError, expected_image, look_up_image};
 use crate::state::State;
@@ -152,7 +152,12 @@ fn unplaced_tasks(state: &State, spec: &JobSpec, job: usize) -> Vec<TaskNodes> {
 }
 
 /// Adds the images of the nodes to the plans, and the warnings about them.
-pub(super) async fn add_to(context: &Context, tasks: Vec<TaskNodes>, plans: &mut [JobPlan]) {
+pub(super) async fn add_to(
+    context: &Context,
+    tasks: Vec<TaskNodes>,
+    can_push: bool,
+    plans: &mut [JobPlan],
+) {
     let queries = NodeQueries {
         context,
         permits: Semaphore::new(CONCURRENT_QUERIES),
@@ -175,7 +180,7 @@ pub(super) async fn add_to(context: &Context, tasks: Vec<TaskNodes>, plans: &mut
         if !task.is_placed {
             continue;
         }
-        for warning in task.warnings(&images) {
+        for warning in task.warnings(&images, can_push) {
             if !plan.warnings.contains(&warning) {
                 plan.warnings.push(warning);
             }
@@ -333,7 +338,8 @@ impl TaskNodes {
         rows
     }
 
-    fn warnings(&self, images: &[NodeImage]) -> Vec<String> {
+    fn warnings(&self, images: &[NodeImage], can_push: bool) -> Vec<String> {
+        let remedy = copy_remedy(can_push, &self.project, self.name());
         let mut found = Vec::new();
         let mut absent = Vec::new();
         let mut missing: BTreeMap<&str, Vec<_>> = BTreeMap::new();
@@ -350,11 +356,11 @@ impl TaskNodes {
         let mut warnings = Vec::new();
         // Of images with a digest, the first one that a node reports is pinned for all.
         if found.iter().any(|(_, image)| image.reference.digest.is_none()) {
-            warnings.extend(difference_warning(&self.project, self.name(), &found));
+            warnings.extend(difference_warning(self.name(), &found, &remedy));
             missing.insert("another node has one that is not from a registry", absent);
         }
         for (why, nodes) in missing {
-            warnings.extend(missing_warning(&self.project, self.name(), &nodes, why));
+            warnings.extend(missing_warning(self.name(), &nodes, why, &remedy));
         }
         warnings
     }

@@ -103,6 +103,11 @@ impl<'a> Builds<'a> {
         ProjectWrite { project: Some(self.application.project.to_string()) }
     }
 
+    /// Whether the caller can push images, and the nodes can load them.
+    pub(super) fn can_push(&self) -> bool {
+        self.targets.refusal.is_none()
+    }
+
     /// Whether a name that was pushed before is pushed again.
     pub(super) fn replaces_pushed(&self) -> bool {
         let mut names = self.ordered.iter().flat_map(|(_, names)| names);
@@ -172,7 +177,8 @@ impl<'a> Builds<'a> {
             if self.targets.names.contains(name) {
                 return Err(failure);
             }
-            let checked = check_builds(&BTreeSet::from([name.clone()]), submission, context).await;
+            let names = BTreeSet::from([name.clone()]);
+            let checked = check_builds(&names, self.can_push(), submission, context).await;
             if !checked.is_ok_and(|built| built.are_on_nodes()) {
                 return Err(failure);
             }

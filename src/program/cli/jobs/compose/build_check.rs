@@ -56,6 +56,8 @@ struct BuiltImage {
     is_of_workflow: bool,
     /// A node asks the registry even if it has the image.
     is_pulled: bool,
+    /// `orch image push` would bring it to the nodes.
+    can_push: bool,
     engines: Engines,
 }
 
@@ -83,6 +85,7 @@ fn unconfirmed(subject: &str, hash: &str) -> Mismatch {
 /// names, or if its answer leaves that open.
 pub(super) async fn check_builds(
     names: &BTreeSet<String>,
+    can_push: bool,
     submission: Submission<'_>,
     context: &Context,
 ) -> Result<BuiltImages, Failure> {
@@ -95,6 +98,7 @@ pub(super) async fn check_builds(
             built.push(BuiltImage {
                 is_of_workflow: spec.workflow.is_some(),
                 is_pulled: is_pulled(spec, name, submission.pull),
+                can_push,
                 ..BuiltImage::new(spec.id(), name, &inspect(name).await?)
             });
         }
@@ -259,6 +263,7 @@ impl BuiltImage {
             keeps_replicas: false,
             is_of_workflow: false,
             is_pulled: false,
+            can_push: false,
             engines: Engines::Unknown,
         }
     }
@@ -344,10 +349,11 @@ impl BuiltImage {
         if *problem == Mismatch::NotStarted {
             return failure.hint("the same without --detach");
         }
-        failure.hint(printable(&format!(
-            "{}, or copy it with docker save and docker load; then orch run without --build",
-            push_command(&job.project, name)
-        )))
+        let copy = "copy it with docker save and docker load; then orch run without --build";
+        if !self.can_push {
+            return failure.hint(copy);
+        }
+        failure.hint(printable(&format!("{}, or {copy}", push_command(&job.project, name))))
     }
 }
 
@@ -420,6 +426,16 @@ mod tests {
             assert_eq!(image.can_confirm(true), expected);
         }
         assert!(!BuiltImage { is_of_workflow: true, ..built() }.can_confirm(false));
+    }
+
+    #[test]
+    fn a_push_is_offered_only_where_it_can_work() {
+        for can_push in [false, true] {
+            let image = BuiltImage { can_push, ..built() };
+            let failure = format!("{:?}", image.failure(&Mismatch::Unchecked, UNCHANGED));
+            assert_eq!(failure.contains("orch image push"), can_push, "{failure}");
+            assert!(failure.contains("docker load"), "{failure}");
+        }
     }
 
     #[test]

@@ -74,7 +74,7 @@ pub(crate) async fn prepare(
     let tags = application.builds.iter().flat_map(|build| &build.tags);
     let mut unpushed = BTreeSet::from_iter(tags.map(|tag| normalized(tag)));
     unpushed.retain(|name| !pushed.contains_key(name));
-    let mut built = check_builds(&unpushed, submission, context).await?;
+    let mut built = check_builds(&unpushed, builds.can_push(), submission, context).await?;
     built.require_check(detach, context).await?;
     let deployments = store_secrets(application, context).await?;
     warn_without_proxy(application, context).await;
