@@ -191,9 +191,9 @@ pub struct OwnedItem {
     /// Whether it is a service that may be scaled to zero, and has not run since it was changed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_untried: bool,
-    /// Whether it is `reverted` only because a retried run of an earlier commit has deployed it.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_overridden: bool,
+    /// A retried run and its earlier commit, if it is `reverted` only because that has deployed it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub overridden_by: Option<Arc<(RunId, String)>>,
 }
 
 /// Digests of what decides whether a commit has an effect.

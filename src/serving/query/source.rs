@@ -88,11 +88,16 @@ fn sync_condition(
         )
     } else if is_behind {
         syncing
-    } else if let Some((key, _)) = reverted {
-        (
-            SourceRowState::Reverted,
-            format!("{key} was reverted; push a fix, or try again with: {sync}"),
-        )
+    } else if let Some((key, item)) = reverted {
+        let message = match item.overridden_by.as_deref() {
+            Some((run, commit)) => format!(
+                "{key} was reverted to commit {} by the retry of run {run}; return to commit \
+                 {target} with: {sync}",
+                short_commit(commit)
+            ),
+            None => format!("{key} was reverted; push a fix, or try again with: {sync}"),
+        };
+        (SourceRowState::Reverted, message)
     } else if let ReleaseProgress::Failed(why) = &work {
         (SourceRowState::Failed, format!("commit {target}: {why}"))
     } else if source.blocked {

@@ -94,6 +94,18 @@ fn only_a_change_of_its_paths_starts_a_pipeline_and_ends_a_hold() {
 }
 
 #[test]
+fn a_repeated_put_reports_the_newest_commit() {
+    let shop = Fixture::new(Cluster::start(1));
+    shop.start_web(0, "--every 1h");
+    let put = format!("source put shop --git {} --ref main --every 1h", shop.git.url);
+    shop.git.commit("Typo", &[("web.yaml", "jbo: web")]);
+    shop.orch(&put).code(1);
+    shop.commit_web(0, "two");
+    shop.orch(&put).ok();
+    shop.assert_release("two");
+}
+
+#[test]
 fn a_poll_without_a_change_is_one_request_and_no_log_entry() {
     let shop = Fixture::new(Cluster::start(1));
     shop.start_web(0, "--every 1s");

@@ -5,10 +5,10 @@ use crate::model::allocation::Health;
 use crate::model::deployment::DeploymentStatus;
 use crate::model::job::JobKind;
 use crate::model::name::JobId;
-use crate::model::source::{ItemKey, SourceId};
+use crate::model::source::{ItemKey, SourceId, SyncCause, SyncRecord, SyncState};
 use crate::model::time::Timestamp;
 use crate::state::sources::{Source, SyncStep};
-use crate::state::{JobOutcome, State};
+use crate::state::{Job, JobOutcome, State};
 
 /// From best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,7 +47,7 @@ pub fn job_health(state: &State, id: &JobId, now: Timestamp) -> Option<SourceHea
         JobKind::Workflow | JobKind::Framework | JobKind::Service { replicas: 0 } => {
             SourceHealth::Healthy
         }
-        _ if status == Some(DeploymentStatus::Failed) || job.ongoing_incident(now).is_some() => {
+        _ if status == Some(DeploymentStatus::Failed) || has_own_incident(state, id, job, now) => {
             SourceHealth::Degraded
         }
         _ if matches!(status, Some(DeploymentStatus::Running | DeploymentStatus::Paused)) => {
@@ -57,6 +57,35 @@ pub fn job_health(state: &State, id: &JobId, now: Timestamp) -> Option<SourceHea
         _ if replicas().any(|alloc| alloc.available()) => SourceHealth::Healthy,
         _ => SourceHealth::Degraded,
     })
+}
+
+/// Whether the current version has failed lately, and since it and its source's release were
+/// deployed. An incident itself outlives versions.
+fn has_own_incident(state: &State, id: &JobId, job: &Job, now: Timestamp) -> bool {
+    let Some(incident) = job.ongoing_incident(now) else { return false };
+    let alike = job.versions.iter().rev().take_while(|one| job.runs_current(one.version));
+    let deployed_at = alike.last().map(|first| first.at);
+    let since = deployed_at.max(released_at(state, id)).unwrap_or_default();
+    if job.runs_current(incident.last.version) {
+        return incident.reported_at >= since;
+    }
+    // A replica of the old version may have failed after one of the new.
+    let own = state.allocs_of(id).filter(|alloc| job.runs_current(alloc.version));
+    let logs = own.flat_map(|alloc| alloc.tasks.values()).filter_map(|task| task.exits.as_deref());
+    let mut exits = logs.flat_map(|log| &log.last);
+    exits.any(|exit| exit.failed && exit.at >= since.max(incident.first_at))
+}
+
+/// When the source of a job has last applied changes, which may have fixed what the job needs.
+fn released_at(state: &State, id: &JobId) -> Option<Timestamp> {
+    let (owner, _) = state.sources().owner(&id.project, &ItemKey::Job(id.name.clone()))?;
+    let is_release = |record: &SyncRecord| {
+        record.changed > 0
+            && record.cause != SyncCause::Drift
+            && matches!(record.state, SyncState::Applied | SyncState::Blocked)
+    };
+    let history = &state.sources().get(owner)?.history;
+    history.iter().rfind(|record| is_release(record)).map(|record| record.at)
 }
 
 /// That of its worst job or run.

@@ -407,7 +407,8 @@ rules! {
         /// The refusal of a full topic names the subscription that keeps its messages.
         LaggingSubscriptions,
         /// Only a commit with an effect ends a hold or a revert, a run of an earlier commit does not
-        /// deploy over a later one, and a release counts as healthy by how it was left.
+        /// deploy over a later one, a release counts as healthy by how it was left, and each put of
+        /// a source polls.
         CommitEffects,
         /// The state stores pushed images, which versions and steps pin, and projects have a quota
         /// for them.

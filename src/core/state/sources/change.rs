@@ -94,7 +94,19 @@ impl ApplyContext<'_> {
         source.prepare_previews(id, action)?;
         match action {
             SourceAction::Step(fence, step) => return self.sync_step(id, source, *fence, step),
-            SourceAction::Put(spec) => self.put_source(id, &mut source, spec)?,
+            SourceAction::Put(spec) => {
+                let epoch = source.epoch;
+                self.put_source(id, &mut source, spec)?;
+                if source.epoch == epoch && self.state.has(Rule::CommitEffects) {
+                    // The settings are the same, but the caller waits for the newest commit. A poll
+                    // in flight may have begun before its push.
+                    source.awaits_poll = true;
+                    source.next_epoch(self.stamp.index);
+                    if source.is_automatic(self.stamp.at) {
+                        source.failure = None;
+                    }
+                }
+            }
             SourceAction::Remove => {
                 for granted in self.state.roles.of_subject(&Subject::Source(id.clone())) {
                     RoleChange::Unbind(granted.binding).apply(self)?;

@@ -167,7 +167,9 @@ impl ApplyContext<'_> {
                 }
             }
             _ if item.orphaned => {}
-            _ if self.is_as_written(&id, key, &item) => (item.drift, item.reverted) = (None, None),
+            _ if self.is_as_written(&id, key, &item) => {
+                (item.drift, item.reverted, item.overridden_by) = (None, None, None);
+            }
             _ => {
                 item.drift = Some((by.to_owned(), self.stamp.at));
                 self.emit_source(&id, SourceEvent::Drifted, &format!("{key} was changed by {by}"));

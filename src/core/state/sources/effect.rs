@@ -9,6 +9,7 @@ use super::change::push_bounded;
 use crate::model::name::JobName;
 use crate::model::source::{
     CommitInputs, ItemKey, PipelineResult, RefusedRelease, SourceId, SyncRecord, SyncState,
+    short_commit,
 };
 use crate::model::workflow::JobEvent;
 use crate::runs::TriggerKey;
@@ -198,9 +199,10 @@ impl ApplyContext<'_> {
             refused.inputs.commit.clone_from(commit);
             refused.inputs.paths = paths.unwrap_or_default();
         }
-        let warning =
-            "the commit has no effect on the release that was rolled back; the hold stays";
-        let warnings = vec![warning.to_owned()];
+        let warnings = vec![format!(
+            "the new commit {} has no effect on the release that was rolled back; the hold stays",
+            short_commit(commit)
+        )];
         let record = SyncRecord { at: self.stamp.at, warnings, files: None, ..record.clone() };
         source.supersede();
         push_bounded(&mut source.history, Arc::new(record));

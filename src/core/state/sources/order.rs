@@ -120,13 +120,15 @@ impl ApplyContext<'_> {
         let mut is_overridden = false;
         if let Some(item) = source.items.get_mut(&key).filter(|item| !item.orphaned) {
             item.is_untried |= has_changed && replicas_owned;
-            if outdated.is_none() && std::mem::take(&mut item.is_overridden) {
+            if outdated.is_none() && item.overridden_by.take().is_some() {
                 item.reverted = None;
             }
-            is_overridden =
-                outdated.is_some() && has_changed && is_long_running && item.reverted.is_none();
+            is_overridden = outdated.is_some()
+                && has_changed
+                && is_long_running
+                && (item.reverted.is_none() || item.overridden_by.is_some());
             if is_overridden {
-                item.is_overridden = true;
+                item.overridden_by = Some(Arc::new((run.id.clone(), commit.clone())));
                 item.reverted = known.current.as_ref().map(|current| current.id.clone());
             }
         }

@@ -157,8 +157,12 @@ impl ApplyContext<'_> {
             return BTreeSet::new();
         }
         let Some(last) = source.applied.last() else { return BTreeSet::new() };
+        // The commit follows the one that a rollback has left, and that one's runs were undone.
+        let undone = source.applied.iter().nth_back(1).filter(|one| one.rolled_back);
         let is_same = |name: &JobName| {
-            last.pipeline.contains_key(name) && source.has_same_paths(&commit, name)
+            last.pipeline.contains_key(name)
+                && source.has_same_paths(&commit, name)
+                && undone.is_none_or(|one| one.run_commit(name) == last.run_commit(name))
         };
         let (skipped, started): (BTreeSet<_>, BTreeSet<_>) =
             self.state.push_workflows(id).into_iter().partition(is_same);

@@ -134,9 +134,27 @@ impl Cluster {
         self.apply(command).unwrap();
     }
 
+    /// The task of a ready replica exits, and is ready again at once.
+    pub(super) fn restart_task(&mut self, job: &str) {
+        let alloc = self.state.live_of(&id(job)).find(|alloc| alloc.available()).unwrap().clone();
+        let mut command = report("n1", alloc.id.0, AllocStatus::Running);
+        let Command::ReportAllocs { reports, .. } = &mut command else { unreachable!() };
+        for (name, task) in &alloc.tasks {
+            let task = TaskState { restarts: task.restarts + 1, ..task.clone() };
+            reports[0].tasks.insert(name.clone(), task);
+        }
+        reports[0].health = Health::Healthy;
+        reports[0].ready = true;
+        self.apply(command).unwrap();
+    }
+
     /// Lets the leader and the agent work until [`PAUSE`] has passed.
     pub(super) fn settle(&mut self) {
-        let end = self.now + PAUSE;
+        self.settle_for(PAUSE);
+    }
+
+    pub(super) fn settle_for(&mut self, time: Millis) {
+        let end = self.now + time;
         let scope = PlanScope { all: true, ..PlanScope::default() };
         for _ in 0..200 {
             let before = self.state.stamp().index;
@@ -184,7 +202,7 @@ impl Cluster {
         }
     }
 
-    fn source(&self, name: &str) -> Arc<Source> {
+    pub(super) fn source(&self, name: &str) -> Arc<Source> {
         self.state.sources().get(&source_id(name)).unwrap().clone()
     }
 
@@ -239,6 +257,7 @@ impl Cluster {
             return;
         }
         if !planned.writes.is_empty() {
+            record.changed = planned.writes.len() as u32;
             self.step(name, SyncStep::Record(record.clone().into()));
             self.write(name, record.number, planned.writes);
         }

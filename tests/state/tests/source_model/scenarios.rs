@@ -1,6 +1,6 @@
 //! Single sequences. The model checks each action, and the tests what has to run in the end.
 
-use orch_view::source::SourceRowState::{self, Deploying, Failed, Held, Reverted, Synced};
+use orch_view::source::SourceRowState::{self, Deploying, Failed, Held, Pending, Reverted, Synced};
 
 use super::Action::{Commit, Crash, FailStep, PassRun, PassStep, Promote, Rollback, Scale, Sync};
 use super::Change::{Bad, DeleteMigration, FailingMigration, Good, Readme, Rename};
@@ -9,6 +9,7 @@ use super::cluster::{PRODUCTION, STAGING, commit_id};
 use super::{Action, Change, Model, Pipeline};
 use crate::Command;
 use crate::model::source::{CommitInputs, SourceId, SyncRequest};
+use crate::model::time::Millis;
 use crate::runs::RunChange;
 use crate::sources::{SourceAction, SyncFence, SyncStep};
 
@@ -97,6 +98,8 @@ fn an_earlier_run_deploys_over_a_later_one_only_by_a_retry() {
     model.cluster.settle();
     let row = model.cluster.row(STAGING);
     assert_eq!((row.state, row.health.as_str(), model.image()), (Reverted, "degraded", Some(1)));
+    assert!(row.message.contains("to commit 001 by the retry of run "), "{}", row.message);
+    assert!(row.message.contains("ci.2; return to commit 002"), "{}", row.message);
     model.request(SourceAction::Request(SyncRequest::default()));
     model.expect(Synced, 2);
 }
@@ -123,6 +126,8 @@ fn a_hold_outlasts_commits_without_effect_whose_tests_still_run() {
         model.then(&[Commit(Readme), Commit(Readme)]);
         model.expect(Held, 0);
         assert_eq!(model.runs(), runs + 2);
+        let last = model.cluster.source(STAGING).history.last().unwrap().clone();
+        assert!(last.warnings[0].starts_with("the new commit 003 has no effect"), "{last:?}");
         model.then(&[end, PassRun(Newest)]);
         model.expect(Synced, model.commits.len() - 1);
     }
@@ -202,4 +207,55 @@ fn a_successor_that_crashes_fails_the_source_also_without_the_old_service() {
     model.cluster.apply(Command::StopJob { job: super::id("web"), purge: false }).unwrap();
     model.cluster.settle();
     assert_eq!(model.cluster.row(STAGING).state, Failed);
+}
+
+#[test]
+fn failures_before_a_release_do_not_count_against_it() {
+    let mut model = Model::new(Pipeline::None);
+    let fixed = model.commits[0].after(Good, 1).writes(Pipeline::None);
+    // The second commit leaves the service alone, like a fix of its database.
+    let releases = [(1, fixed.clone()), (2, fixed[..fixed.len() - 1].to_vec())];
+    for (commit, writes) in releases {
+        model.cluster.restart_task("web");
+        model.cluster.settle_for(Millis::from_secs(60));
+        assert_eq!(model.cluster.row(STAGING).health, "degraded");
+        model.cluster.repository.push(writes);
+        model.cluster.settle_for(Millis::from_secs(5 * 60));
+        assert_eq!(model.cluster.row(STAGING).health, "healthy");
+        model.cluster.promote();
+        assert_eq!(model.applied(PRODUCTION), Some(commit));
+    }
+}
+
+#[test]
+fn a_put_of_the_same_settings_polls_and_keeps_a_hold() {
+    let mut model = after(Pipeline::None, &[Commit(Good), Rollback]);
+    let before = model.cluster.source(STAGING);
+    model.cluster.act(STAGING, SourceAction::Put(before.spec.clone())).unwrap();
+    assert_eq!(model.cluster.row(STAGING).state, Pending);
+    assert!(model.cluster.source(STAGING).epoch > before.epoch, "an earlier poll must not count");
+    model.cluster.settle();
+    model.expect(Held, 0);
+}
+
+#[test]
+fn a_sync_after_a_rollback_does_not_keep_the_old_values_for_the_same_paths() {
+    let mut model = Model::new(Pipeline::Deploys);
+    model.push_with_paths(Readme, 1);
+    model.end_newest_run();
+    model.push_with_paths(Readme, 2);
+    model.then(&[FailStep(Newest)]);
+    model.push_with_paths(Readme, 1);
+    model.end_newest_run();
+    model.request(SourceAction::Rollback {
+        by: "ann".into(),
+        to: Some(commit_id(1)),
+        prune: false,
+        accept_empty: false,
+    });
+    model.push_with_paths(Readme, 1);
+    assert_eq!((model.cluster.row(STAGING).state, model.image()), (Held, Some(1)));
+    model.request(SourceAction::Request(SyncRequest::default()));
+    model.end_newest_run();
+    assert_eq!((model.cluster.row(STAGING).state, model.image()), (Synced, Some(4)));
 }

@@ -24,7 +24,7 @@ const SILENT_WAIT: Duration = Duration::from_secs(5);
 pub(super) struct SyncWaitFlags {
     /// Don't wait until the commit is applied, and its batch jobs and runs have ended
     #[arg(long, short)]
-    detach: bool,
+    pub(super) detach: bool,
     /// Wait only until the commit is applied, not for its batch jobs and runs
     #[arg(long, conflicts_with = "detach")]
     until_applied: bool,
