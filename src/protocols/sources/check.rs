@@ -141,7 +141,7 @@ impl CommitTrial {
         }
         (self.plan.blocked, self.plan.warnings) = (planned.blocked, contents.warnings.clone());
         let refused = self.try_commit(&before, contents, &writes, cancellation)?;
-        for collision in collisions::find(&before, &self.id, self.source.spec.separate, contents) {
+        for collision in collisions::find(&before, &self.id, &self.source, contents) {
             if collision.is_applied {
                 self.plan.warnings.insert(0, collision.message);
             } else {

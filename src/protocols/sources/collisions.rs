@@ -8,9 +8,9 @@ use crate::model::container::COMPOSE_SERVICE_LABEL;
 use crate::model::directory_volume::Directory;
 use crate::model::job::{JobSpec, VolumeSource};
 use crate::model::name::JobName;
-use crate::model::source::{ItemKey, SourceId};
+use crate::model::source::{ItemKey, SourceId, SyncRecord};
 use crate::state::State;
-use crate::state::sources::{ItemContent, WriteAction};
+use crate::state::sources::{ItemContent, Source, WriteAction};
 
 pub(super) struct Collision {
     /// A job that has it.
@@ -64,12 +64,14 @@ fn possible_applications(volume: &str, job: &JobName) -> usize {
 }
 
 /// A job that has left data in a volume of `spec`, and may have been another application's. A
-/// volume's record outlasts its jobs, but has only their names.
+/// volume's record outlasts its jobs, but has only their names. Folders in different places can have
+/// one name, so a new file needs a service in common with those jobs.
 fn former_user<'s>(
     state: &'s State,
     contents: &CommitContents,
     spec: &JobSpec,
     name: &str,
+    is_new_file: bool,
 ) -> Option<&'s JobName> {
     // An isolated project puts more before the name.
     let id = state.volume_uses(spec).into_iter().find(|one| one.id.name.ends_with(name))?.id;
@@ -88,7 +90,7 @@ fn former_user<'s>(
     let own = possible_applications(name, &spec.name);
     jobs.into_iter().find(|job| {
         let other = possible_applications(name, job);
-        other > 0 && other.max(own) > 1
+        other > 0 && (is_new_file || other.max(own) > 1)
     })
 }
 
@@ -125,7 +127,12 @@ fn default_names(spec: &JobSpec, is_separate: bool) -> Vec<String> {
 
 /// The volumes that a separate application would get from another one that has them already, also
 /// if that has left the repository, or is another source's.
-fn taken_volumes(state: &State, id: &SourceId, contents: &CommitContents) -> Vec<Collision> {
+fn taken_volumes(
+    state: &State,
+    id: &SourceId,
+    source: &Source,
+    contents: &CommitContents,
+) -> Vec<Collision> {
     let mut holders = BTreeMap::<&str, Vec<&JobSpec>>::new();
     for (_, job) in state.jobs_of(&id.project) {
         let spec: &JobSpec = job.spec();
@@ -137,6 +144,12 @@ fn taken_volumes(state: &State, id: &SourceId, contents: &CommitContents) -> Vec
     for write in &contents.wanted {
         let WriteAction::Put(ItemContent::Job(spec)) = &write.action else { continue };
         let Some(file) = contents.applications.get(&spec.name) else { continue };
+        let mut paths =
+            contents.positions.get(&write.key).map(|(path, _)| path).into_iter().chain([file]);
+        let is_new_file = source
+            .files
+            .as_ref()
+            .is_none_or(|known| !paths.any(|path| known.contains(&SyncRecord::file_hash(path))));
         let is_same_application = |other: &&JobSpec| match contents.applications.get(&other.name) {
             Some(other_file) => other_file == file,
             None => {
@@ -148,15 +161,20 @@ fn taken_volumes(state: &State, id: &SourceId, contents: &CommitContents) -> Vec
         };
         for name in own_volumes(spec).filter(|name| is_named_after(name, spec)) {
             let all = holders.get(name).map(Vec::as_slice).unwrap_or_default();
-            if all.iter().any(is_same_application) {
+            let is_in_file =
+                |other: &&JobSpec| contents.applications.get(&other.name) == Some(file);
+            let is_continued = all.iter().any(is_same_application);
+            if is_continued && (!is_new_file || all.iter().any(is_in_file)) {
                 continue;
             }
             let holder = all.iter().find(|other| {
-                contents.applications.contains_key(&other.name) || is_named_after(name, other)
+                !is_continued
+                    && (contents.applications.contains_key(&other.name)
+                        || is_named_after(name, other))
             });
             let what = if let Some(other) = holder {
                 format!("is also that of job {}, of another application", other.name)
-            } else if let Some(former) = former_user(state, contents, spec, name) {
+            } else if let Some(former) = former_user(state, contents, spec, name, is_new_file) {
                 format!("has data of job {former}, which may have been another application's")
             } else {
                 continue;
@@ -174,9 +192,10 @@ fn taken_volumes(state: &State, id: &SourceId, contents: &CommitContents) -> Vec
 pub(super) fn find(
     state: &State,
     id: &SourceId,
-    is_separate: bool,
+    source: &Source,
     contents: &CommitContents,
 ) -> Vec<Collision> {
+    let is_separate = source.spec.separate;
     let other_remedy =
         if is_separate { "rename an application" } else { "use a source with --separate" };
     // For each name, its applications: a job of each, and whether one has it already.
@@ -203,6 +222,6 @@ pub(super) fn find(
         );
         Some(Collision { key: key.clone(), message, is_applied })
     });
-    let taken = if is_separate { taken_volumes(state, id, contents) } else { Vec::new() };
+    let taken = if is_separate { taken_volumes(state, id, source, contents) } else { Vec::new() };
     collisions.chain(taken).collect()
 }

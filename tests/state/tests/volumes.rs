@@ -158,11 +158,19 @@ fn a_commit_that_renames_a_job_with_its_volume_leaves_a_record() {
     let prune = ItemWrite::removal(old.key.clone(), WriteAction::Prune);
     apply(&mut state, sources::changes(epoch).drain(..3).chain([step(old)]));
     apply(&mut state, [place("old", 1, 0, "n1"), started("n1", 1, "old", AllocStatus::Running)]);
+    let other = read("{ job: other, replicas: 1, image: a, volumes: ['rows:/d'] }", Format::Yaml);
+    let submit = Command::SubmitJob { spec: other.unwrap().remove(0).into(), if_version: None };
+    apply(&mut state, [submit, place("other", 1, 0, "n2")]);
+    apply(&mut state, [started("n2", 2, "other", AllocStatus::Running)]);
+    apply(&mut state, [Command::StopJob { job: id("other"), purge: false }]);
     let new = read("{ job: db, replicas: 1, image: a, volumes: ['new:/d'] }", Format::Yaml);
     apply(&mut state, [step(ItemWrite::put(ItemContent::Job(new.unwrap().remove(0).into())))]);
-    assert!(state.jobs_with_dropped_volumes().next().is_none());
+    assert_eq!(state.unused_data(&id("db"))[0].volume.former_job, Some(id("other")));
+    // The job that the same commit removes is the more likely one.
     apply(&mut state, [step(prune)]);
-    assert_eq!(state.unused_data(&id("db")).len(), 1);
+    let left = state.unused_data(&id("db"));
+    assert!(left.len() == 1 && left[0].alternatives.is_empty(), "{left:?}");
+    assert_eq!(left[0].volume.former_job, Some(id("old")));
 }
 
 #[test]

@@ -11,6 +11,7 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use super::mounts::MountStorage;
+use super::renames::Similarity;
 use crate::model::allocation::Allocation;
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{JobId, NodeName, ProjectName};
@@ -36,6 +37,19 @@ pub struct DroppedVolume {
     /// The job that had the old volume, if this one seems to continue it under another name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub former_job: Option<JobId>,
+    /// The evidence for `former_job`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) similarity: Option<Similarity>,
+}
+
+impl DroppedVolume {
+    /// Whether both are guesses at the volume that one new volume replaces.
+    pub(super) fn is_alternative_to(&self, other: &Self) -> bool {
+        self.former_job.is_some()
+            && other.former_job.is_some()
+            && self.new == other.new
+            && self.old != other.old
+    }
 }
 
 /// A dropped volume, with the nodes that have its data now.
@@ -43,6 +57,8 @@ pub struct DroppedVolume {
 pub struct UnusedData {
     pub volume: DroppedVolume,
     pub nodes: Vec<NodeName>,
+    /// The volumes that are as likely to be the replaced one.
+    pub alternatives: Vec<MountStorage>,
 }
 
 impl UnusedData {
@@ -71,13 +87,18 @@ impl UnusedData {
 
 impl fmt::Display for UnusedData {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let starts = if self.volume.is_known_empty { "starts" } else { "may start" };
+        let new = self.in_words(&self.volume.new);
+        if !self.alternatives.is_empty() {
+            let all = std::iter::once(&self.volume.old).chain(&self.alternatives);
+            let all = Vec::from_iter(all.map(|old| self.in_words(old))).join(" or ");
+            return write!(f, "{new} {starts} empty, and may replace {all}, which have data");
+        }
         let nodes: Vec<_> = self.nodes.iter().take(NODES_LISTED).map(NodeName::as_str).collect();
         write!(f, "{} on {}", self.in_words(&self.volume.old), nodes.join(", "))?;
         if self.nodes.len() > NODES_LISTED {
             write!(f, " and {} more", self.nodes.len() - NODES_LISTED)?;
         }
-        let starts = if self.volume.is_known_empty { "starts" } else { "may start" };
-        let new = self.in_words(&self.volume.new);
         write!(f, " has data, but is replaced by {new}, which {starts} empty")
     }
 }
@@ -132,7 +153,23 @@ impl State {
             MountStorage::Named(volume) => self.writing_services(volume).is_empty(),
             _ => true,
         });
-        unused.filter_map(|one| self.with_nodes(id, one.clone())).collect()
+        self.with_alternatives(id, unused.cloned().collect())
+    }
+
+    /// The volumes that still have data, with one entry for those of which only one was replaced.
+    pub(super) fn with_alternatives(
+        &self,
+        id: &JobId,
+        volumes: Vec<DroppedVolume>,
+    ) -> Vec<UnusedData> {
+        let mut all: Vec<UnusedData> = Vec::new();
+        for data in volumes.into_iter().filter_map(|one| self.with_nodes(id, one)) {
+            match all.iter_mut().find(|first| first.volume.is_alternative_to(&data.volume)) {
+                Some(first) => first.alternatives.push(data.volume.old),
+                None => all.push(data),
+            }
+        }
+        all
     }
 
     /// The data that a job would leave if this became its next version.
@@ -148,12 +185,13 @@ impl State {
         self.dropped_volumes.of(id).iter().find(|one| one.old == old)?.replicas.get(&replica)
     }
 
-    pub(super) fn with_nodes(&self, id: &JobId, volume: DroppedVolume) -> Option<UnusedData> {
+    fn with_nodes(&self, id: &JobId, volume: DroppedVolume) -> Option<UnusedData> {
         let nodes = self.nodes_with_storage(id, &volume.old, &volume.replicas);
         if nodes.is_empty() {
             return None;
         }
-        Some(UnusedData { volume, nodes: nodes.into_iter().cloned().collect() })
+        let nodes = nodes.into_iter().cloned().collect();
+        Some(UnusedData { volume, nodes, alternatives: Vec::new() })
     }
 
     /// The nodes that have the data of a job's volume, or may have it since they are not connected.

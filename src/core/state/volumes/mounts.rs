@@ -152,6 +152,7 @@ impl State {
                 is_known_empty,
                 replicas: self.replicas_with(&id, &old.storage),
                 former_job: None,
+                similarity: None,
             });
         }
         dropped

@@ -2,7 +2,8 @@
 //!
 //! No name connects the two jobs. So a new job counts as the successor of one that has left, if both
 //! run the same program with a volume at the same path, and no other service has that volume. A job
-//! that continues to run has no successor, since the new one may be a second database.
+//! that continues to run has no successor, since the new one may be a second database. Of several
+//! candidates, all with the highest [`Similarity`] are named.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -15,11 +16,11 @@ use super::history::CopyOriginKind;
 use super::mounts::MountStorage;
 use super::table::{Volume, VolumeCopy};
 use crate::limits::VOLUMES_MAX;
+use crate::model::container::COMPOSE_SERVICE_LABEL;
 use crate::model::image::{normalized, repository};
 use crate::model::job::{JobKind, JobSpec, TaskSpec};
 use crate::model::name::{JobId, ProjectName};
 use crate::model::source::ItemKey;
-use crate::model::time::Timestamp;
 use crate::model::volume::VolumeId;
 use crate::state::format::Rule;
 use crate::state::{ApplyContext, Job, State, cost};
@@ -49,23 +50,81 @@ impl MountPurpose {
     }
 }
 
+/// The evidence that a new job continues another, the strongest first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct Similarity {
+    leaves_now: bool,
+    has_same_program: bool,
+    has_same_environment: bool,
+    shared_names: usize,
+}
+
 /// A volume with data to which only jobs that have left have written.
 struct LeftVolume<'s> {
     id: &'s VolumeId,
     job: &'s JobId,
     purpose: MountPurpose,
-    written_at: Option<Timestamp>,
+    /// Whether the job leaves with the commit or submission that adds the new one.
+    leaves_now: bool,
 }
 
 impl LeftVolume<'_> {
-    fn is_continued_by(&self, spec: &JobSpec, purpose: &MountPurpose) -> bool {
-        // Many applications have a database of the same image, so another project needs more evidence.
-        let is_related = self.job.project == spec.project
-            || (self.job.name == spec.name && self.purpose.environment == purpose.environment);
-        is_related
-            && self.purpose.program == purpose.program
-            && Path::new(&self.purpose.target) == Path::new(&purpose.target)
+    /// None if a job with the volume `new` does not continue this one.
+    fn similarity(
+        &self,
+        spec: &JobSpec,
+        new: &VolumeId,
+        purpose: &MountPurpose,
+    ) -> Option<Similarity> {
+        let shared_names = self.shared_names(spec, new);
+        let found = Similarity {
+            leaves_now: self.leaves_now,
+            has_same_program: self.purpose.program == purpose.program,
+            has_same_environment: self.purpose.environment == purpose.environment,
+            shared_names: shared_names.unwrap_or_default(),
+        };
+        // Many applications have a database of the same image, so another project, or a separate
+        // application that has left earlier, needs more evidence.
+        let is_related = if self.job.project == spec.project {
+            found.leaves_now || shared_names != Some(0)
+        } else {
+            self.job.name == spec.name && found.has_same_environment
+        };
+        let is_continued = is_related
+            && (found.has_same_program || (found.leaves_now && found.shared_names > 1))
+            && Path::new(&self.purpose.target) == Path::new(&purpose.target);
+        is_continued.then_some(found)
     }
+
+    /// How many of the names of the application, the service and the volume are the same. None
+    /// unless the job is of a separate application, whose name precedes those of the other two.
+    fn shared_names(&self, spec: &JobSpec, new: &VolumeId) -> Option<usize> {
+        let name = spec.name.as_str();
+        let length = name.len().checked_sub(spec.labels.get(COMPOSE_SERVICE_LABEL)?.len())?;
+        let (prefix, service) = name.split_at_checked(length)?;
+        if prefix.is_empty() {
+            return None;
+        }
+        let key = new.name.rsplit_once(&format!("{}.", spec.project));
+        let key = key.and_then(|(_, rest)| rest.get(length..));
+        let former = self.job.name.as_str();
+        let is_shared = [
+            former.starts_with(prefix),
+            former.ends_with(&format!("-{service}")),
+            key.is_some_and(|key| self.id.name.ends_with(&format!("_{key}"))),
+        ];
+        Some(is_shared.into_iter().filter(|is_shared| *is_shared).count())
+    }
+}
+
+/// Keeps the most likely predecessors of each new volume.
+fn retain_best_matches(volumes: &mut Vec<DroppedVolume>) {
+    let mut best = BTreeMap::new();
+    for one in volumes.iter() {
+        let highest = best.entry(one.new.clone()).or_insert(one.similarity);
+        *highest = one.similarity.max(*highest);
+    }
+    volumes.retain(|one| one.similarity.is_none() || best.get(&one.new) == Some(&one.similarity));
 }
 
 impl Volume {
@@ -120,8 +179,7 @@ impl State {
         let mounted: BTreeSet<_> =
             file.iter().flat_map(|job| self.volume_uses(job)).map(|mount| mount.id).collect();
         left.retain(|old| !mounted.contains(old.id));
-        let renamed = self.find_renamed(spec, &left);
-        renamed.into_iter().filter_map(|one| self.with_nodes(&id, one)).collect()
+        self.with_alternatives(&id, self.find_renamed(spec, &left))
     }
 
     fn may_be_renamed(&self, spec: &JobSpec) -> bool {
@@ -140,6 +198,21 @@ impl State {
             || self.job(id).is_none_or(|job| job.is_switched_off())
     }
 
+    /// For a job that has left, whether an earlier commit or command has not removed it already.
+    fn leaves_now(&self, id: &JobId) -> bool {
+        let key = ItemKey::Job(id.name.clone());
+        match self.sources.owner(&id.project, &key) {
+            Some((source, item)) => {
+                !item.orphaned
+                    || self.sources.get(source).is_some_and(|one| one.leaving.contains_key(&key))
+            }
+            None => {
+                self.releases.is_leaving(id)
+                    || self.job(id).is_some_and(|job| !job.is_switched_off())
+            }
+        }
+    }
+
     /// The volumes in which a job keeps data that has a record.
     fn mount_purposes(&self, spec: &JobSpec) -> Vec<(VolumeId, MountPurpose)> {
         let isolated = self.isolated_as(&spec.id()).map(|_| &spec.project);
@@ -155,13 +228,17 @@ impl State {
         each.take(VOLUMES_MAX).collect()
     }
 
-    /// The volumes of the jobs that have left, without those that have an active successor.
+    /// The volumes of the jobs that have left, without those that are the only predecessor of an
+    /// active job's volume.
     fn left_volumes(&self, has_left: &dyn Fn(&JobId) -> bool) -> Vec<LeftVolume<'_>> {
         let active = self
             .jobs_with_dropped_volumes()
             .filter(|id| self.job(id).is_some_and(|job| job.active()));
-        let replaced: BTreeSet<_> =
-            active.flat_map(|id| self.dropped_volumes.of(id)).map(|one| &one.old).collect();
+        let mut replaced = BTreeSet::new();
+        for own in active.map(|id| self.dropped_volumes.of(id)) {
+            let certain = own.iter().filter(|one| !own.iter().any(|it| it.is_alternative_to(one)));
+            replaced.extend(certain.map(|one| &one.old));
+        }
         let mut left = Vec::new();
         for (id, volume) in self.volumes.all() {
             for (job, kept) in volume.writers().into_iter().filter(|(job, _)| has_left(job)) {
@@ -179,9 +256,7 @@ impl State {
                         .copies_with_data()
                         .any(|copy| !self.copy_status(volume, copy).is_gone())
                 {
-                    let writes = volume.copies.values().filter_map(|copy| copy.last_write.as_ref());
-                    let written_at = writes.map(|last| last.at).max();
-                    left.push(LeftVolume { id, job, purpose, written_at });
+                    left.push(LeftVolume { id, job, purpose, leaves_now: self.leaves_now(job) });
                 }
             }
         }
@@ -202,29 +277,33 @@ impl State {
         })
     }
 
-    /// For each empty volume of a job, the one that it replaces.
+    /// For each empty volume of a job, those that it most likely replaces.
     fn find_renamed(&self, spec: &JobSpec, left: &[LeftVolume<'_>]) -> Vec<DroppedVolume> {
         let id = spec.id();
         let mounts = self.mount_purposes(spec);
         let mut renamed: Vec<DroppedVolume> = Vec::new();
         for (new, purpose) in mounts.iter().filter(|(new, _)| self.begins_with(new, &id)) {
-            let candidates = left.iter().filter(|old| {
-                old.is_continued_by(spec, purpose) && mounts.iter().all(|(own, _)| own != old.id)
-            });
-            let best = candidates
-                .max_by_key(|old| (old.purpose.environment == purpose.environment, old.written_at));
-            let Some(best) = best else { continue };
-            let old = MountStorage::Named(best.id.clone());
-            if renamed.iter().all(|one| one.old != old) {
-                let mut options = spec.all_tasks().flat_map(|task| task.options.mounts.values());
-                renamed.push(DroppedVolume {
-                    old,
+            let mut options = spec.all_tasks().flat_map(|task| task.options.mounts.values());
+            let is_known_empty =
+                self.volumes.awaited.is_empty() && !options.any(|how| how.external);
+            let unmounted = left.iter().filter(|old| mounts.iter().all(|(own, _)| own != old.id));
+            let candidates = unmounted.filter_map(|old| {
+                let similarity = old.similarity(spec, new, purpose)?;
+                Some(DroppedVolume {
+                    old: MountStorage::Named(old.id.clone()),
                     new: MountStorage::Named(new.clone()),
-                    is_known_empty: self.volumes.awaited.is_empty()
-                        && !options.any(|how| how.external),
+                    is_known_empty,
                     replicas: BTreeMap::new(),
-                    former_job: Some(best.job.clone()),
-                });
+                    former_job: Some(old.job.clone()),
+                    similarity: Some(similarity),
+                })
+            });
+            let mut candidates = Vec::from_iter(candidates);
+            retain_best_matches(&mut candidates);
+            for candidate in candidates.into_iter().take(VOLUMES_MAX) {
+                if renamed.iter().all(|one| one.old != candidate.old) {
+                    renamed.push(candidate);
+                }
             }
         }
         renamed
@@ -255,7 +334,10 @@ impl ApplyContext<'_> {
             return;
         }
         self.work.add_each(state.volumes.all.len(), cost::LOOKUP);
-        let left = state.left_volumes(&|job| job == former);
+        let mut left = state.left_volumes(&|job| job == former);
+        for old in &mut left {
+            old.leaves_now = true;
+        }
         let mut found = Vec::new();
         for (id, job) in state.jobs_of(&former.project) {
             self.work.add(cost::SCAN);
@@ -268,6 +350,7 @@ impl ApplyContext<'_> {
             let mut own = self.state.dropped_volumes.of(&id).to_vec();
             own.retain(|earlier| renamed.iter().all(|one| one.old != earlier.old));
             own.extend(renamed);
+            retain_best_matches(&mut own);
             self.state.dropped_volumes.set(&id, own);
         }
     }

@@ -6,10 +6,11 @@ mod tests;
 
 use std::collections::BTreeSet;
 
-use super::CommitTrial;
+use super::{CommitTrial, is_pruned};
 use crate::control::admission::keep_directory_volumes;
 use crate::limits::SYNC_DETAILS_KEPT;
 use crate::model::job::JobSpec;
+use crate::model::name::JobId;
 use crate::model::source::{ItemKey, short_commit};
 use crate::query::volumes::unused_data;
 use crate::repository::CommitContents;
@@ -29,9 +30,10 @@ impl CommitTrial {
         keep_directory_volumes(before, &mut jobs);
         let jobs = Vec::from_iter(&jobs);
         let source = &self.source;
-        let mut warnings = unused_data::of_commit(before, &jobs, &|job| {
-            source.items.contains_key(&ItemKey::Job(job.name.clone()))
-        });
+        let is_owned = |job: &JobId| source.items.contains_key(&ItemKey::Job(job.name.clone()));
+        let mut warnings = unused_data::of_commit(before, &jobs, &is_owned);
+        let of_pruned = self.pruning_warnings(before, &warnings);
+        warnings.extend(of_pruned);
         warnings.truncate(SYNC_DETAILS_KEPT);
         warnings.append(&mut self.plan.warnings);
         self.plan.warnings = warnings;
@@ -53,12 +55,44 @@ impl CommitTrial {
         let owned = source.items.iter().filter(|(_, item)| !item.orphaned);
         let owned: BTreeSet<_> =
             owned.filter_map(|(key, _)| Some(self.id.job(key.job_name()?))).collect();
-        for (job, what) in unused_data::replaced_by_commit(before, &jobs, &owned) {
+        let mut replaced = unused_data::replaced_by_commit(before, &jobs, &owned);
+        // A folder may also be removed by one commit, and added by a later one.
+        for (job, data) in unused_data::renamed_by_commit(before, &jobs, &is_owned) {
+            if contents.applications.contains_key(&job.name)
+                && replaced.iter().all(|(known, _)| *known != job)
+            {
+                replaced.push((job, data.to_string()));
+            }
+        }
+        for (job, what) in replaced {
             let message = format!(
                 "{what}; to keep the data after a rename, put the earlier name into name: of the \
                  Compose file or the volume; to start without it: {command} --accept-empty"
             );
             self.plan.problems.push(contents.problem(&ItemKey::Job(job.name), message));
         }
+    }
+
+    /// Names the volumes that pruning leaves unused, unless one of `warnings` does.
+    fn pruning_warnings(&self, before: &State, warnings: &[String]) -> Vec<String> {
+        if !self.plan.problems.is_empty() {
+            // A refused job may be meant to use the volume.
+            return Vec::new();
+        }
+        let pruned = self.plan.writes.iter().filter(|write| is_pruned(write));
+        let pruned =
+            Vec::from_iter(pruned.filter_map(|write| Some(self.id.job(write.key.job_name()?))));
+        let mut found = Vec::new();
+        for (volume, job) in unused_data::left_by_pruning(before, &self.state, &pruned) {
+            let name = volume.name;
+            if !warnings.iter().any(|text| text.contains(&format!("volume {name} on "))) {
+                found.push(format!(
+                    "job {job} is pruned, and its volume {name} keeps data that no job uses now; \
+                     see: orch volume ls -p {}",
+                    job.project
+                ));
+            }
+        }
+        found
     }
 }

@@ -509,6 +509,31 @@ fn a_commit_that_renames_a_separate_application_names_its_volume() {
 }
 
 #[test]
+fn of_several_left_volumes_the_one_that_leaves_now_is_named_or_else_all() {
+    let file = |name: &str| {
+        let keys = "image: 'a:1', legacy_environment: compose, labels: { compose.service: db }";
+        service(&format!("{name}-db"), &format!("{keys}, volumes: ['default.{name}_data:/pg']"))
+    };
+    let stop = |cluster: &mut Cluster, job: &str| {
+        cluster.apply(Command::StopJob { job: job.parse().unwrap(), purge: false });
+        cluster.converge();
+    };
+    let mut cluster = Cluster::running(5, &file("k2"));
+    cluster.deploy(&file("k1"));
+    stop(&mut cluster, "k1-db");
+    let planned = cluster.planned(&file("k3"));
+    assert!(planned.contains("may be k2-db") && !planned.contains("k1"), "{planned}");
+
+    stop(&mut cluster, "k2-db");
+    let both = "may replace volume default.k1_data or volume default.k2_data";
+    let planned = cluster.planned(&file("k3"));
+    assert!(planned.contains(both) && !planned.contains("volume rm"), "{planned}");
+    cluster.deploy(&file("k3"));
+    let kept = cluster.state.unused_data(&"k3-db".parse().unwrap());
+    assert!(kept.len() == 1 && kept[0].to_string().contains(both), "{kept:?}");
+}
+
+#[test]
 fn a_renamed_application_leaves_its_anonymous_volumes_behind() {
     let file = |name: &str, key: &str| {
         let keys = format!("legacy_environment: compose, labels: {{ compose.service: {key} }}");

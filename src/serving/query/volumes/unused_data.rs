@@ -55,14 +55,56 @@ pub fn of_commit(
     is_owned: &dyn Fn(&JobId) -> bool,
 ) -> Vec<String> {
     let mut all: Vec<_> = jobs.iter().flat_map(|spec| of_version(state, spec)).collect();
+    let renamed = renamed_by_commit(state, jobs, is_owned).into_iter();
+    all.extend(renamed.map(|(id, data)| format!("job {id}: {}", with_remedy(&id, &data))));
+    all
+}
+
+/// The data of the jobs that those which a commit adds seem to continue, also if they have left with
+/// an earlier commit.
+pub fn renamed_by_commit(
+    state: &State,
+    jobs: &[&JobSpec],
+    is_owned: &dyn Fn(&JobId) -> bool,
+) -> Vec<(JobId, UnusedData)> {
     let mut added = jobs.iter().filter(|spec| !is_owned(&spec.id())).peekable();
-    let Some(project) = added.peek().map(|spec| spec.project.clone()) else { return all };
+    let Some(project) = added.peek().map(|spec| spec.project.clone()) else { return Vec::new() };
     let others =
         state.jobs().filter(|(id, job)| id.project == project && job.active() && !is_owned(id));
     let mut remaining: Vec<JobSpec> = others.map(|(_, job)| JobSpec::clone(job.spec())).collect();
     remaining.extend(jobs.iter().copied().cloned());
-    all.extend(added.flat_map(|spec| of_new_job(state, spec, &remaining, &|_| false)));
+    let mut all = Vec::new();
+    for spec in added {
+        let left = state.data_left_by_rename(spec, &remaining, &|_| false);
+        all.extend(left.into_iter().take(WARNINGS_SHOWN).map(|data| (spec.id(), data)));
+    }
     all
+}
+
+/// The volumes with data that no job uses `after` a sync, each with one of the `pruned` jobs that
+/// has written to it.
+pub fn left_by_pruning(
+    before: &State,
+    after: &State,
+    pruned: &[JobId],
+) -> BTreeMap<VolumeId, JobId> {
+    let mut left = BTreeMap::new();
+    for id in pruned {
+        let Some(job) = before.job(id) else { continue };
+        for one in before.volume_uses(job.spec()) {
+            if one.writes && !one.is_disposable && before.has_volume_data(&one.id) {
+                left.insert(one.id, id.clone());
+            }
+        }
+    }
+    if !left.is_empty() {
+        for (_, job) in after.jobs().filter(|(id, job)| !job.stopped && !pruned.contains(*id)) {
+            for mount in named_mounts(after, job.spec()) {
+                left.remove(&mount.id);
+            }
+        }
+    }
+    left
 }
 
 /// Those of a commit's `jobs` that get an empty volume in place of one with data, each with that in
@@ -80,7 +122,7 @@ pub fn replaced_by_commit(
             kept.extend(state.volume_uses(spec).into_iter().filter(|it| it.writes).map(|it| it.id));
         }
     }
-    let mut left = BTreeMap::new();
+    let mut left = BTreeMap::<&str, BTreeSet<String>>::new();
     let mut with_anonymous = BTreeMap::new();
     for job in gone.iter().filter_map(|id| state.job(id)) {
         let uses = state.volume_uses(job.spec());
@@ -91,7 +133,7 @@ pub fn replaced_by_commit(
                 && !kept.contains(&mount.id)
                 && state.has_volume_data(&mount.id)
             {
-                left.insert(mount.target, mount.id.name);
+                left.entry(mount.target).or_default().insert(mount.id.name);
             }
         }
         if let Some(service) = job.spec().labels.get(COMPOSE_SERVICE_LABEL)
@@ -111,6 +153,7 @@ pub fn replaced_by_commit(
             if let Some(old) = left.get(new.target)
                 && !state.has_volume_data(&new.id)
             {
+                let old = Vec::from_iter(old.iter().map(String::as_str)).join(" or ");
                 let new = &new.id.name;
                 return Some(format!("volume {old} has data, but is replaced by volume {new}"));
             }
@@ -245,6 +288,13 @@ fn replaced_host_paths(state: &State, spec: &JobSpec) -> BTreeSet<String> {
 }
 
 fn with_remedy(id: &JobId, data: &UnusedData) -> String {
+    if !data.alternatives.is_empty() {
+        return format!(
+            "{data}; if this job had one of them under another name, mount that one again; see: \
+             orch volume ls -p {}",
+            id.project
+        );
+    }
     let former = data.volume.former_job.as_ref();
     if let Some(former) = former.filter(|former| former.project != id.project) {
         return format!(

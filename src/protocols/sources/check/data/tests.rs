@@ -49,6 +49,8 @@ impl CommitTrial {
             trial.state.try_item_write(&trial.id, write, trial.now).unwrap();
         }
         trial.source = trial.state.sources().get(&trial.id).unwrap().clone();
+        let files = trial.contents(applied).defining_files();
+        Arc::make_mut(&mut trial.source).files = Some(files);
         trial
     }
 
@@ -77,7 +79,8 @@ impl CommitTrial {
             PlanInputs { now: self.now, node_timeout: Millis(10_000), ..PlanInputs::default() };
         let scope = PlanScope { all: true, ..PlanScope::default() };
         for command in plan(&self.state, &inputs, &scope).commands {
-            self.apply(command).unwrap();
+            // An earlier command of the same plan can outdate this one.
+            drop(self.apply(command));
         }
         let job = spec.id();
         let alloc = self.state.live_of(&job).next().unwrap().clone();
@@ -145,7 +148,7 @@ fn an_application_gets_no_data_that_another_one_has_left() {
         ("shop-eu-db", "default.shop_eu_data", "shop", "eu_data", true),
         ("shop-db", "default.shop_eu_data", "shop_eu", "data", true),
         ("shop-eu-db", "default.shop_eu_data", "shop_eu", "data", false),
-        ("shop-pg", "default.shop_eu_data", "shop", "eu_data", false),
+        ("shop-pg", "default.shop_eu_data", "shop", "eu_data", true),
     ] {
         let mut trial = CommitTrial::separate(&[]);
         trial.leave_data(former, volume);
@@ -205,4 +208,52 @@ fn a_renamed_folder_waits_for_a_confirmation_before_it_starts_on_an_empty_volume
     for file in renamed.chunks(1) {
         assert_eq!(trial.check(file).0, "");
     }
+}
+
+#[test]
+fn another_folder_of_the_same_name_gets_the_data_only_with_a_service_in_common() {
+    let first = application("team1/blog", "data");
+    let moved = application("team2/blog", "data");
+    let other = edited(moved.clone(), "db:", "web:");
+    for (applied, former) in [(vec![first.clone()], "blog-old"), (Vec::new(), "blog-db")] {
+        let mut trial = CommitTrial::separate(&applied);
+        trial.leave_data(former, "default.blog_data");
+        let (problems, _) = trial.check(std::slice::from_ref(&other));
+        let refusal = format!("volume default.blog_data has data of job {former}");
+        assert!(problems.contains(&refusal) && problems.contains("external: true"), "{problems}");
+        assert_eq!(trial.check(std::slice::from_ref(&moved)).0, "");
+        if !applied.is_empty() {
+            assert_eq!(trial.check(&[edited(first.clone(), "db:", "web:")]).0, "");
+        }
+    }
+}
+
+#[test]
+fn a_rename_over_two_commits_waits_for_a_confirmation() {
+    let mut trial = CommitTrial::separate(&[]);
+    trial.leave_data("wiki-db", "default.wiki_data");
+    let docs = [application("docs", "data")];
+    let (problems, _) = trial.check(&docs);
+    assert!(problems.contains("volume default.wiki_data"), "{problems}");
+    assert!(problems.ends_with("--accept-empty"), "{problems}");
+    let (problems, warnings) = trial.check(&[edited(application("shop", "rows"), "db:", "pg:")]);
+    assert!(problems.is_empty() && !warnings.contains("wiki"), "{problems} {warnings}");
+    let request = SyncRequest { accept_empty: true, ..SyncRequest::default() };
+    Arc::make_mut(&mut trial.source).request = Some(request);
+    assert_eq!(trial.check(&docs).0, "");
+}
+
+#[test]
+fn pruning_names_the_volume_that_no_job_uses_any_more() {
+    let both = [application("k1", "data"), application("copy", "data")];
+    let mut trial = CommitTrial::separate(&both);
+    trial.leave_data("filler", "default.k1_data");
+    let unused = "job k1-db is pruned, and its volume default.k1_data keeps data";
+    assert!(!trial.check(&both[1..]).1.contains(unused), "it is only orphaned");
+    let request = SyncRequest { prune: true, ..SyncRequest::default() };
+    Arc::make_mut(&mut trial.source).request = Some(request);
+    let (problems, warnings) = trial.check(&both[1..]);
+    assert!(problems.is_empty() && warnings.contains(unused), "{problems} {warnings}");
+    let renamed = [edited(both[0].clone(), "db:", "pg:"), both[1].clone()];
+    assert!(!trial.check(&renamed).1.contains(unused));
 }
