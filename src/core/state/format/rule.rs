@@ -404,7 +404,8 @@ rules! {
         /// A topic can refuse messages of a full subject, a publish can expect its subject's last
         /// sequence number, and a subscription can start with the last message of each subject.
         SubjectRules,
-        /// The refusal of a full topic names the subscription that keeps its messages.
+        /// The refusal of a full topic names the subscription that keeps its messages, or else
+        /// `max_msgs` if that is the limit.
         LaggingSubscriptions,
         /// Only a commit with an effect ends a hold or a revert, a run of an earlier commit does not
         /// deploy over a later one, a release counts as healthy by how it was left, and each put of

@@ -206,6 +206,13 @@ impl ApplyContext<'_> {
         match error.kind {
             FullBytes | FullMessages => match lag() {
                 Some(lag) => error.kind.error(format!("topic {id} is full: {lag}")),
+                // `orch topic set` has no flag for this limit.
+                None if matches!(error.kind, FullMessages)
+                    && self.state.has(Rule::LaggingSubscriptions) =>
+                {
+                    let remedy = "raise max_msgs with a JetStream stream update";
+                    FullMessages.error(error.message.replace("raise its limit", remedy))
+                }
                 None => error,
             },
             Quota => {

@@ -378,8 +378,9 @@ impl Topic {
             (
                 TopicErrorKind::FullSubject,
                 format!(
-                    "subject: is full in topic {id}; remove its messages, or raise \
-                     max_msgs_per_subject"
+                    "subject {} is full in topic {id}; remove its messages, or raise \
+                     max_msgs_per_subject with a JetStream stream update",
+                    content.subject
                 ),
             )
         } else if rejects && self.bytes - replaced + bytes > self.max_bytes() {

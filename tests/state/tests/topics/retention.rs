@@ -55,7 +55,8 @@ fn a_full_queue_names_the_subscription_that_fills_it_to_those_who_may_see_it() {
         shop.apply(TopicChange::Grant { topic: topic(), to: project("till"), rights }.into());
         shop.publish_keys(&["a"]);
         let plain = refusal(&mut shop, "shop");
-        assert!(plain.contains("raise its limit"), "{plain}");
+        let remedy = if format == 4 { "; raise its limit, " } else { "; raise max_msgs with a" };
+        assert!(plain.contains(remedy), "{plain}");
         let [first] = shop.pull([1]);
         shop.settle(first, Settlement::Ack);
         let own = refusal(&mut shop, "shop");

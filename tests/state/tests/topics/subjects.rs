@@ -37,6 +37,8 @@ fn a_full_subject_refuses_new_tasks_and_keeps_the_confirmed_one() {
     publish_all(&mut shop, &["x", "y"]);
     shop.reload();
     assert_eq!(shop.publish(about("x")), Err(TopicErrorKind::FullSubject));
+    let reason = shop.topic().refusals.as_ref().unwrap().reason.clone();
+    assert!(reason.contains("x is full in topic shop/orders"), "{reason}");
     let [first, _] = shop.pull([1, 2]);
     shop.settle(first, Settlement::Ack);
     assert_eq!(shop.publish(about("x")), Ok((3, false)));
