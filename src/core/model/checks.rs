@@ -246,10 +246,13 @@ pub struct AttemptWaits {
     pub stalled: u64,
     /// The successes whose body is waiting for data now, however briefly.
     pub open_bodies: u64,
+    /// The streams that are waiting for data now, or were when their client left. They count as
+    /// neither of the two above.
+    pub unfinished_streams: u64,
 }
 
 impl AttemptWaits {
-    pub const NONE: Self = Self { overdue: 0, stalled: 0, open_bodies: 0 };
+    pub const NONE: Self = Self { overdue: 0, stalled: 0, open_bodies: 0, unfinished_streams: 0 };
 }
 
 fn bucket(micros: u32) -> u32 {
@@ -277,6 +280,8 @@ impl AttemptCounts {
         waits.overdue = waits.overdue.saturating_add(other.waits.overdue);
         waits.stalled = waits.stalled.saturating_add(other.waits.stalled);
         waits.open_bodies = waits.open_bodies.saturating_add(other.waits.open_bodies);
+        waits.unfinished_streams =
+            waits.unfinished_streams.saturating_add(other.waits.unfinished_streams);
         for (time, count) in &other.times {
             let sum = self.times.entry(*time).or_default();
             *sum = sum.saturating_add(*count);

@@ -22,6 +22,42 @@ pub(crate) fn selections_of(expr: &str, at: i64) -> Vec<SeriesSelection> {
     selections.unwrap_or_default().into_values().collect()
 }
 
+/// Whether a selection may read the results of a recording rule.
+fn reads(selection: &SeriesSelection, rule: &Rule, budget: &QueryBudget) -> bool {
+    match selection.name() {
+        Some(name) => name == rule.name,
+        None => {
+            let matchers = selection.matchers_of("__name__");
+            let by_name = SeriesSelection { matchers, ..selection.clone() };
+            by_name.matches(&Labels::new(&rule.name, []), budget).unwrap_or(true)
+        }
+    }
+}
+
+/// What a query reads without an alternative by `or`, with the inputs of recording rules in place
+/// of their results.
+pub(crate) fn required_inputs(
+    scope: (&State, Option<&ProjectName>),
+    expr: &str,
+    at: i64,
+    budget: &QueryBudget,
+) -> Vec<SeriesSelection> {
+    let required_by = |expr: &str| {
+        let steps = QuerySteps::once(at);
+        let selections = Query::parse(expr).and_then(|query| query.required_selections(steps));
+        selections.unwrap_or_default().into_values()
+    };
+    let rules = recording_rules(scope, expr, at, budget);
+    let mut required: Vec<_> = required_by(expr).collect();
+    for (.., rule) in rules.iter().rev() {
+        if required.iter().any(|one| reads(one, rule, budget)) {
+            required.extend(required_by(&rule.expr));
+        }
+    }
+    required.retain(|one| !rules.iter().any(|(.., rule)| reads(one, rule, budget)));
+    required
+}
+
 /// The recording rules of a project and of the cluster whose results a query reads, also through
 /// other rules. Each comes after those that it reads.
 pub(crate) fn recording_rules<'s>(
@@ -37,18 +73,10 @@ pub(crate) fn recording_rules<'s>(
             unread.extend(recording.map(|rule| (&**file, group, rule)));
         }
     }
-    let reads = |selection: &SeriesSelection, rule: &Rule| match selection.name() {
-        Some(name) => name == rule.name,
-        None => {
-            let matchers = selection.matchers_of("__name__");
-            let by_name = SeriesSelection { matchers, ..selection.clone() };
-            by_name.matches(&Labels::new(&rule.name, []), budget).unwrap_or(true)
-        }
-    };
     let mut ordered = Vec::new();
     let mut path = vec![(None, selections_of(expr, at))];
     while let Some((_, selections)) = path.last() {
-        let is_read = |rule: &Rule| selections.iter().any(|selection| reads(selection, rule));
+        let is_read = |rule: &Rule| selections.iter().any(|one| reads(one, rule, budget));
         match unread.iter().position(|(.., rule)| is_read(rule)) {
             Some(position) => {
                 let next = unread.remove(position);

@@ -20,6 +20,10 @@ const RECORDING: &str = "groups: [{ name: g, interval: 1h, rules: [\
 fn checked(name: &str, page: Option<&str>) -> String {
     let series = if name.ends_with("-rule") { "job:broken:max" } else { "app_broken" };
     let query = format!("max({series}{{orch_job=\"{name}\"}}) < 1");
+    queried(name, page, &query)
+}
+
+fn queried(name: &str, page: Option<&str>, query: &str) -> String {
     let update = format!(
         "canary: 1, min_healthy: 0s, steps: [{{ check: 5s }}], checks: {{ query: '{query}' }}"
     );
@@ -33,12 +37,26 @@ fn a_canary_beside_its_replica_has_its_own_series_and_a_replica_that_is_down_has
     for name in names {
         cluster.run(&checked(name, Some("app_broken 0")));
     }
+    // Their canaries have `up`, but no `app_broken`.
+    let partial = [
+        ("half", "max(app_broken{JOB}) / max(up{JOB}) < 1"),
+        ("half-rule", "max(job:broken:max{JOB}) / max(up{JOB}) < 1"),
+        ("fallback", "(max(job:broken:max{JOB}) or vector(0)) / max(up{JOB}) < 1"),
+        ("old", r#"max(app_broken{JOB, orch_canary=""}) < max(up{JOB})"#),
+    ]
+    .map(|(name, query)| (name, query.replace("JOB", &format!("orch_job=\"{name}\""))));
+    for (name, query) in &partial {
+        cluster.run(&queried(name, Some("app_broken 0"), query));
+    }
     let recording = cluster.path().join("recording.yaml");
     std::fs::write(&recording, RECORDING).unwrap();
     cluster.orch(&["alert", "put", &recording.display().to_string()]).ok();
     let pages = [Some("app_broken 1"), Some("app_broken 0.5"), None];
     for (name, page) in names.into_iter().zip(pages.into_iter().cycle()) {
         cluster.submit(&checked(name, page));
+    }
+    for (name, query) in &partial {
+        cluster.submit(&queried(name, Some("app_other 7"), query));
     }
     cluster.submit(&service(
         "db",
@@ -75,5 +93,12 @@ fn a_canary_beside_its_replica_has_its_own_series_and_a_replica_that_is_down_has
     crate::notifications::wait_for_text("the comparison of the query is false", failed);
     wait_for(&http, r#"app_broken{orch_job="good-rule", orch_canary=""} == 0.5"#);
     crate::notifications::wait_for_text("the canary mute-rule.0 on n1", || status("mute-rule"));
+    for name in ["half", "half-rule"] {
+        let why = format!("no samples of app_broken from the canary {name}.0 on n1");
+        crate::notifications::wait_for_text(&why, || status(name));
+    }
+    for name in ["fallback", "old"] {
+        wait_for(&http, &format!(r#"app_other{{orch_job="{name}", orch_canary=""}} == 7"#));
+    }
     assert!(ask(&http, r#"app_broken{orch_canary=""} == 1"#).is_empty());
 }

@@ -23,6 +23,8 @@ const PROXY_GRACE_PERIOD: Millis = Millis::from_secs(30);
 const SAMPLE_GRACE_PERIOD: Millis = Millis::from_secs(60);
 /// After this time, proxies have reported most of the bodies that hang as stalled.
 const STALL_DETECTION_TIME: Millis = Millis::from_secs(30);
+/// How long a check continues after its end while the canaries have clearly more waits.
+const WAITS_GRACE_PERIOD: Millis = Millis::from_secs(120);
 /// Without `checks.errors`, the error rate that fails a version all the same, in thousandths.
 const OUTAGE_MARGIN: u16 = 500;
 static NO_ATTEMPTS: [AttemptCounts; 2] =
@@ -44,6 +46,14 @@ pub(super) fn restarts(state: &State, job: &Job) -> [u64; 2] {
         sums[usize::from(job.runs_current(alloc.version))] += count;
     }
     sums
+}
+
+fn error_share(figures: VersionFigures) -> Proportion {
+    Proportion { bad: figures.errors as f64, all: figures.requests as f64 }
+}
+
+fn exceeds_errors(old: VersionFigures, new: VersionFigures, margin: u16) -> bool {
+    statistics::exceeds(error_share(old), error_share(new), f64::from(margin) / 1e3)
 }
 
 /// A check that has begun.
@@ -71,6 +81,10 @@ impl RunningCheck<'_> {
             Some(margin) => Some(self.errors(old, new, margin)),
             None => self.outage(old, new),
         };
+        let errors = match errors {
+            Some((Failed, _)) => errors,
+            _ => self.unexplained_waits(checks.errors.unwrap_or(OUTAGE_MARGIN)).or(errors),
+        };
         let latency = checks.latency.map(|growth| self.latency(old, new, growth));
         let restarts = self.restarts(old.restarts, new.restarts);
         let query = checks.query.is_some().then(|| self.query());
@@ -95,8 +109,8 @@ impl RunningCheck<'_> {
         let decision = match (first(Failed), first(Pending), first(Inconclusive)) {
             (Some(why), ..) => StepDecision::Fail(format!("{steps} failed: {why}").into()),
             _ if !self.is_ready => return None,
-            (_, None, Some(why)) => {
-                StepDecision::Pause(format!("{steps} has too little data: {why}").into())
+            (_, None, Some(why)) if !self.awaits_bodies() => {
+                StepDecision::Pause(format!("{steps} is inconclusive: {why}").into())
             }
             (_, None, None) if !self.awaits_bodies() => {
                 StepDecision::Finish(format!("{steps} passed").into())
@@ -114,8 +128,43 @@ impl RunningCheck<'_> {
     fn outage(&self, old: VersionFigures, new: VersionFigures) -> Option<Finding> {
         let finding = self.errors(old, new, OUTAGE_MARGIN);
         let is_total = new.requests > 0 && new.errors == new.requests;
-        let is_unknown = is_total || self.inputs.versions.gap().is_some();
+        let is_above_margin =
+            new.errors > statistics::CHANCE_STALLS && exceeds_errors(old, new, OUTAGE_MARGIN);
+        let is_unknown = is_total || is_above_margin || self.inputs.versions.gap().is_some();
         (finding.0 == Failed || (is_unknown && finding.0 != Passed)).then_some(finding)
+    }
+
+    /// At the end, waits that don't fail the canaries, but are too many for a pass.
+    fn unexplained_waits(&self, margin: u16) -> Option<Finding> {
+        if !self.is_over() {
+            return None;
+        }
+        let counts = self.counts();
+        let is_old_down = self.is_old_down();
+        let (what, [old, new], is_pending) = if statistics::finishes_too_few(counts, is_old_down) {
+            let unfinished = counts.each_ref().map(|one| statistics::unfinished(&one.waits));
+            (
+                "stalled bodies or unfinished streams",
+                unfinished,
+                self.elapsed < STALL_DETECTION_TIME,
+            )
+        } else if statistics::lacks_baseline(counts, is_old_down) {
+            return None;
+        } else {
+            let waits = statistics::excess_waits(counts, f64::from(margin) / 1e3)?;
+            ("stalled responses", waits, self.overtime() < WAITS_GRACE_PERIOD)
+        };
+        let [before, after] = counts.each_ref().map(AttemptCounts::total);
+        let detail = format!(
+            "{what}: {new} in {after} requests, against {old} in {before} of the old version"
+        );
+        Some((if is_pending { Pending } else { Inconclusive }, detail))
+    }
+
+    fn is_old_down(&self) -> bool {
+        let id = self.job.spec().id();
+        let mut endpoints = self.state.endpoints(&id, self.job);
+        endpoints.all(|alloc| self.job.runs_current(alloc.version))
     }
 
     fn counts(&self) -> &[AttemptCounts; 2] {
@@ -151,7 +200,7 @@ impl RunningCheck<'_> {
     fn figures(&self) -> [VersionFigures; 2] {
         let restarts = restarts(self.state, self.job);
         let has_long_polls = statistics::are_usual(self.counts(), |waits| waits.overdue);
-        let are_stalls_errors = statistics::are_stalls_errors(self.counts());
+        let are_stalls_errors = statistics::are_stalls_errors(self.counts(), self.is_old_down());
         std::array::from_fn(|version| {
             let counts = &self.counts()[version];
             let long_polls = if has_long_polls { counts.waits.overdue } else { 0 };
@@ -166,28 +215,40 @@ impl RunningCheck<'_> {
     }
 
     fn errors(&self, old: VersionFigures, new: VersionFigures, margin: u16) -> Finding {
-        let of =
-            |one: VersionFigures| Proportion { bad: one.errors as f64, all: one.requests as f64 };
-        let found = statistics::errors(of(old), of(new), f64::from(margin) / 1e3, self.is_final());
-        self.measured(found, "error rate", [old.error_rate(), new.error_rate()], margin)
+        let limit = f64::from(margin) / 1e3;
+        let found = statistics::errors(error_share(old), error_share(new), limit, self.is_final());
+        let what = match found {
+            Comparison::Unknown if exceeds_errors(old, new, margin) => {
+                "above the limit: error rate"
+            }
+            Comparison::Unknown => "too little data: error rate",
+            Comparison::WithinLimit | Comparison::Worse => "error rate",
+        };
+        let (verdict, mut detail) =
+            self.measured(found, what, [old.error_rate(), new.error_rate()], margin);
+        if statistics::are_stalls_errors(self.counts(), self.is_old_down()) {
+            let stalled = self.counts()[1].waits.stalled;
+            detail.push_str(&format!("; {stalled} of the canaries' errors are stalled bodies"));
+        }
+        (verdict, detail)
     }
 
     fn latency(&self, old: VersionFigures, new: VersionFigures, growth: u16) -> Finding {
         let [before, after] = self.counts().each_ref().map(|counts| &counts.times);
-        let mut endpoints = self.state.endpoints(&self.job.spec().id(), self.job);
-        let is_old_down = endpoints.all(|alloc| self.job.runs_current(alloc.version));
-        if statistics::lacks_baseline(self.counts(), is_old_down) {
+        if statistics::lacks_baseline(self.counts(), self.is_old_down()) {
             return self.measured(Comparison::WithinLimit, "", Default::default(), growth);
         }
         let found = statistics::latency(before, after, f64::from(growth) / 1e3, self.is_final());
-        self.measured(found, "p95 latency", [old.latency(), new.latency()], growth)
+        let is_unknown = found == Comparison::Unknown;
+        let what = if is_unknown { "too little data: p95 latency" } else { "p95 latency" };
+        self.measured(found, what, [old.latency(), new.latency()], growth)
     }
 
     /// The result of a criterion that proxies measure.
     fn measured(&self, found: Comparison, what: &str, values: [String; 2], limit: u16) -> Finding {
         let verdict = match (found, self.inputs.versions.gap()) {
             (Comparison::Worse, _) => Failed,
-            _ if !self.is_over() => Pending,
+            _ if !self.is_over() || self.awaits_bodies() => Pending,
             (_, Some(_)) if self.overtime() < PROXY_GRACE_PERIOD => Pending,
             (_, Some(gap)) => return (Inconclusive, gap.to_owned()),
             (Comparison::WithinLimit, None) => Passed,

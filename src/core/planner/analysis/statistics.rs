@@ -13,13 +13,18 @@ const FINAL_Z: f64 = 3.0;
 /// Up to this many, the waits of the new version are like those of the old one.
 const USUAL_Z: f64 = 2.5;
 /// So many stalls may be chance, for example downloads that were cancelled.
-const CHANCE_STALLS: u64 = 4;
+pub(super) const CHANCE_STALLS: u64 = 4;
+/// So many times the old version's share of waits are clearly more.
+const MORE_WAITS_FACTOR: f64 = 1.25;
 /// Requests that the new version needs for a pass, and the old one to be a baseline.
 const REQUESTS_MIN: f64 = 100.0;
 /// The share of requests above the percentile that is compared.
 const TAIL: f64 = 0.05;
 /// A difference of latencies that is always allowed: an idle canary has colder caches.
 const LATENCY_SLACK_MICROS: f64 = 1000.0;
+
+/// Selects a count of waits.
+type WaitKind = fn(&AttemptWaits) -> u64;
 
 /// How the new version compares.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,6 +42,11 @@ pub(super) struct Proportion {
 }
 
 impl Proportion {
+    /// The waits of a kind among the attempts.
+    fn of_waits(counts: &AttemptCounts, kind: WaitKind) -> Self {
+        Self { bad: kind(&counts.waits) as f64, all: counts.total() as f64 }
+    }
+
     fn rate(self) -> f64 {
         self.bad / self.all.max(1.0)
     }
@@ -61,25 +71,70 @@ fn worse_if_significant(old: Proportion, new: Proportion, is_final: bool) -> Com
 
 /// Whether waits of a kind are the long polls or streams of the service, and so no errors: the old
 /// version has them too, and the new one has not clearly more.
-pub(super) fn are_usual(counts: &[AttemptCounts; 2], kind: fn(&AttemptWaits) -> u64) -> bool {
-    let [old, new] = counts
-        .each_ref()
-        .map(|one| Proportion { bad: kind(&one.waits) as f64, all: one.total() as f64 });
+pub(super) fn are_usual(counts: &[AttemptCounts; 2], kind: WaitKind) -> bool {
+    let [old, new] = counts.each_ref().map(|one| Proportion::of_waits(one, kind));
     // A few requests of the old version are no evidence for many of the new one.
     let has_baseline = old.bad > 0.0 && (old.all >= REQUESTS_MIN / 2.0 || new.all < REQUESTS_MIN);
     has_baseline && (new.rate() <= old.rate() || !differs(old, new, USUAL_Z))
 }
 
-/// Whether the stalls of the new version are neither chance nor usual.
-pub(super) fn are_stalls_errors(counts: &[AttemptCounts; 2]) -> bool {
+fn exceeds_chance(stalls: u64, all: u64) -> bool {
+    stalls > (all / 2).clamp(1, CHANCE_STALLS)
+}
+
+fn completes_majority(counts: &AttemptCounts) -> bool {
+    counts.waits.stalled.max(counts.waits.open_bodies) < counts.total().div_ceil(2)
+}
+
+/// Whether the stalls of the new version are neither chance nor usual. Without a baseline, they
+/// may be usual unless they are most of its responses.
+pub(super) fn are_stalls_errors(counts: &[AttemptCounts; 2], is_old_down: bool) -> bool {
     let new = &counts[1];
-    let by_chance = (new.total() / 2).clamp(1, CHANCE_STALLS);
-    new.waits.stalled > by_chance && !are_usual(counts, |waits| waits.stalled)
+    if lacks_baseline(counts, is_old_down) && completes_majority(new) {
+        return false;
+    }
+    exceeds_chance(new.waits.stalled, new.total()) && !are_usual(counts, |waits| waits.stalled)
+}
+
+/// The bodies that have stalled, and the streams that have not ended.
+pub(super) fn unfinished(waits: &AttemptWaits) -> u64 {
+    waits.stalled.saturating_add(waits.unfinished_streams)
+}
+
+/// Whether the new version leaves most responses unfinished, and the old one is no excuse for it.
+pub(super) fn finishes_too_few(counts: &[AttemptCounts; 2], is_old_down: bool) -> bool {
+    if lacks_baseline(counts, is_old_down) {
+        return !completes_majority(&counts[1]);
+    }
+    let [old, new] = counts.each_ref().map(|one| Proportion::of_waits(one, unfinished));
+    exceeds_chance(unfinished(&counts[1].waits), counts[1].total())
+        && exceeds(old, new, 0.5)
+        && differs(old, new, USUAL_Z)
+}
+
+/// The waits of the old and the new version, if both have them, and those that the new one has in
+/// addition are clearly more and exceed `margin`. That may still be chance.
+pub(super) fn excess_waits(counts: &[AttemptCounts; 2], margin: f64) -> Option<[u64; 2]> {
+    let kinds: [WaitKind; 3] =
+        [|waits| waits.stalled, |waits| waits.overdue, |waits| waits.open_bodies];
+    let kind = kinds.into_iter().find(|kind| {
+        let [old, new] = counts.each_ref().map(|one| Proportion::of_waits(one, *kind));
+        old.bad > 0.0
+            && exceeds(old, new, margin)
+            && new.rate() > old.rate() * MORE_WAITS_FACTOR
+            && new.bad > old.rate() * new.all + CHANCE_STALLS as f64
+    })?;
+    Some(counts.each_ref().map(|one| kind(&one.waits)))
+}
+
+/// Whether the new rate is more than `margin` above the old one, by chance or not.
+pub(super) fn exceeds(old: Proportion, new: Proportion, margin: f64) -> bool {
+    new.rate() > old.rate() + margin
 }
 
 /// Whether the new error rate is at most `margin` above the old one.
 pub(super) fn errors(old: Proportion, new: Proportion, margin: f64, is_final: bool) -> Comparison {
-    if new.rate() > old.rate() + margin {
+    if exceeds(old, new, margin) {
         return worse_if_significant(old, new, is_final);
     }
     // Without a baseline, the new version has to compare with one that has no errors.

@@ -39,8 +39,13 @@ fn successes(count: u64) -> AttemptCounts {
 
 /// 1,000 responses that have begun, and these waits.
 fn waiting(overdue: u64, stalled: u64) -> AttemptCounts {
-    let waits = AttemptWaits { overdue, stalled, open_bodies: stalled };
+    let waits = AttemptWaits { overdue, stalled, open_bodies: stalled, unfinished_streams: 0 };
     AttemptCounts { errors: overdue, waits, ..successes(1000) }
+}
+
+/// Responses that have begun, and the stalled bodies among them.
+fn stalling(count: u64, stalled: u64) -> AttemptCounts {
+    AttemptCounts { waits: AttemptWaits { stalled, ..AttemptWaits::NONE }, ..successes(count) }
 }
 
 /// Version 2 at the start of its check.
@@ -57,6 +62,28 @@ fn in_check_at(format: u32, checks: &str) -> Cluster {
     }
     after(&mut cluster, 0, &counted(Default::default()));
     assert!(cluster.waits("web").starts_with("step 2 of 5 (check 10m)"));
+    cluster
+}
+
+/// Likewise, with a check of 5 seconds.
+fn in_short_check() -> Cluster {
+    let mut cluster = in_check("errors: 1%");
+    let mut spec = web(2, "errors: 1%");
+    let own = Arc::make_mut(spec.update.steps.as_mut().unwrap());
+    own.steps[1] = crate::model::checks::UpdateStep::Check(Millis::from_secs(5));
+    cluster.submit(spec);
+    after(&mut cluster, 0, &counted(Default::default()));
+    cluster
+}
+
+/// Version 2 at the end of its check, while no old replica is ready.
+fn without_baseline(checks: &str) -> Cluster {
+    let mut cluster = in_check(checks);
+    cluster.live_through(Millis::from_secs(600));
+    let running: Vec<_> = cluster.running("web").into_iter().cloned().collect();
+    for alloc in running.iter().filter(|alloc| alloc.version == 1) {
+        cluster.report(alloc, |report| report.ready = false);
+    }
     cluster
 }
 
@@ -344,10 +371,7 @@ fn stalls_by_chance_stop_no_canary_and_few_old_requests_excuse_none() {
         ("", (60, 0), (3, 3), false),
     ] {
         let mut cluster = in_check(&format!("{errors} query: 'vector(1) > 0'"));
-        let versions = [old, new].map(|(count, stalled)| AttemptCounts {
-            waits: AttemptWaits { stalled, ..AttemptWaits::NONE },
-            ..successes(count)
-        });
+        let versions = [old, new].map(|(count, stalled)| stalling(count, stalled));
         let query = Some(Measured::Complete(vec![1.0]));
         after(&mut cluster, 600, &CheckInputs { query, ..counted(versions) });
         let second = cluster.state.deployment(DeploymentId(2)).unwrap();
@@ -357,12 +381,7 @@ fn stalls_by_chance_stop_no_canary_and_few_old_requests_excuse_none() {
 
 #[test]
 fn a_short_check_waits_until_open_bodies_could_have_stalled() {
-    let mut cluster = in_check("errors: 1%");
-    let mut spec = web(2, "errors: 1%");
-    let own = Arc::make_mut(spec.update.steps.as_mut().unwrap());
-    own.steps[1] = crate::model::checks::UpdateStep::Check(Millis::from_secs(5));
-    cluster.submit(spec);
-    after(&mut cluster, 0, &counted(Default::default()));
+    let mut cluster = in_short_check();
     let waits = AttemptWaits { open_bodies: 1000, ..AttemptWaits::NONE };
     let inputs = counted([successes(1000), AttemptCounts { waits, ..successes(1000) }]);
     after(&mut cluster, 9, &inputs);
@@ -391,13 +410,71 @@ fn without_a_ready_old_replica_a_canary_is_compared_with_no_errors() {
     for (old, errors, passes) in
         [(successes(0), 0, true), (successes(0), 5, false), (failures(20), 50, false)]
     {
-        let mut cluster = in_check("errors: 1%, latency: +20%");
-        cluster.live_through(Millis::from_secs(600));
-        let running: Vec<_> = cluster.running("web").into_iter().cloned().collect();
-        for alloc in running.iter().filter(|alloc| alloc.version == 1) {
-            cluster.report(alloc, |report| report.ready = false);
-        }
+        let mut cluster = without_baseline("errors: 1%, latency: +20%");
         after(&mut cluster, 0, &counted([old, AttemptCounts { errors, ..successes(300) }]));
         assert_eq!(steps(&cluster).done > 1, passes, "{errors}");
     }
+}
+
+#[test]
+fn without_a_baseline_stalls_stop_only_a_canary_that_completes_few_responses() {
+    let mut cluster = without_baseline("errors: 2%");
+    after(&mut cluster, 0, &counted([successes(0), stalling(310, 23)]));
+    assert!(steps(&cluster).done > 1);
+    let broken = AttemptCounts { errors: 154, ..successes(69) };
+    for (checks, old, new, why) in [
+        ("errors: 5%", successes(0), stalling(223, 154), "unfinished streams: 154 in 223"),
+        ("errors: 5%", failures(1000), stalling(223, 154), "unfinished streams: 154 in 223"),
+        ("errors: 5%", successes(0), broken, "inconclusive: above the limit: error rate 69.06%"),
+        ("query: 'vector(1) > 0'", successes(0), stalling(60, 40), "errors are stalled bodies"),
+    ] {
+        let mut cluster = without_baseline(checks);
+        let query = Some(Measured::Complete(vec![1.0]));
+        after(&mut cluster, 0, &CheckInputs { query, ..counted([old, new]) });
+        assert_stopped(&cluster, DeploymentStatus::Paused, why);
+    }
+}
+
+#[test]
+fn streams_that_never_end_pause_a_canary_if_the_old_version_ends_its_responses() {
+    let streaming = |unfinished_streams| AttemptCounts {
+        waits: AttemptWaits { unfinished_streams, ..AttemptWaits::NONE },
+        ..successes(1000)
+    };
+    let mut cluster = in_check("errors: 1%");
+    after(&mut cluster, 600, &counted([streaming(990), streaming(1000)]));
+    assert!(steps(&cluster).awaits_operator());
+    let mut cluster = in_check("errors: 1%");
+    after(&mut cluster, 600, &counted([streaming(10), streaming(1000)]));
+    assert_stopped(&cluster, DeploymentStatus::Paused, "unfinished streams: 1000 in 1000");
+}
+
+#[test]
+fn more_stalls_than_the_old_version_excuses_extend_the_check() {
+    let unclear = [stalling(345, 17), stalling(345, 31)];
+    for (seconds, later, outcome) in [
+        (30, [stalling(690, 16), stalling(690, 18)], None),
+        (30, [stalling(690, 15), stalling(690, 65)], Some(DeploymentStatus::Failed)),
+        (120, unclear.clone(), Some(DeploymentStatus::Paused)),
+    ] {
+        let mut cluster = in_check("errors: 2%");
+        after(&mut cluster, 600, &counted(unclear.clone()));
+        assert_eq!(cluster.deployment("web").status, DeploymentStatus::Running);
+        assert_eq!(steps(&cluster).done, 1);
+        after(&mut cluster, seconds, &counted(later));
+        match outcome {
+            Some(status) => assert_stopped(&cluster, status, "stalled"),
+            None => assert!(steps(&cluster).awaits_operator()),
+        }
+    }
+}
+
+#[test]
+fn a_short_check_with_few_requests_does_not_pause_while_bodies_are_open() {
+    let mut cluster = in_short_check();
+    let waits = AttemptWaits { open_bodies: 58, ..AttemptWaits::NONE };
+    after(&mut cluster, 6, &counted([successes(58), AttemptCounts { waits, ..successes(58) }]));
+    assert_eq!(cluster.deployment("web").status, DeploymentStatus::Running);
+    after(&mut cluster, 10, &counted([successes(160), stalling(160, 60)]));
+    assert_stopped(&cluster, DeploymentStatus::Failed, "60 of the canaries' errors are stalled");
 }

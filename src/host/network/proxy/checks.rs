@@ -74,6 +74,7 @@ impl VersionAttempts {
             overdue: self.open.overdue(now),
             stalled: self.ended.waits.stalled + self.bodies.overdue(now),
             open_bodies: self.bodies.0.values().sum(),
+            unfinished_streams: self.ended.waits.unfinished_streams,
         };
         AttemptCounts { errors: self.ended.errors + waits.overdue, waits, ..self.ended.clone() }
     }
@@ -235,14 +236,18 @@ pub(super) struct CountedSuccess {
 impl CountedSuccess {
     /// Records whether the body waits for the replica. The time of a slow client is no wait.
     pub(super) fn set_waiting(&mut self, is_waiting: bool) {
-        if self.is_stream || is_waiting == self.waiting_since.is_some() {
+        if is_waiting == self.waiting_since.is_some() {
             return;
         }
         let mut counts = self.counts.lock();
-        match self.waiting_since.take() {
-            Some(since) => counts.bodies.remove(since),
-            None => counts.bodies.add(*self.waiting_since.insert(Instant::now())),
+        let now = Instant::now();
+        match (self.waiting_since, self.is_stream) {
+            (Some(_), true) => counts.ended.waits.unfinished_streams -= 1,
+            (None, true) => counts.ended.waits.unfinished_streams += 1,
+            (Some(since), false) => counts.bodies.remove(since),
+            (None, false) => counts.bodies.add(now),
         }
+        self.waiting_since = is_waiting.then_some(now);
     }
 
     /// Makes it an error, because the replica has broken it off.
@@ -254,6 +259,10 @@ impl CountedSuccess {
 
 impl Drop for CountedSuccess {
     fn drop(&mut self) {
+        // A stream that was waiting stays counted as unfinished.
+        if self.is_stream {
+            return;
+        }
         // The client has left while it was waiting for the replica.
         let Some(since) = self.waiting_since else { return };
         let mut counts = self.counts.lock();
@@ -323,6 +332,7 @@ mod tests {
             drop((slow, body));
             let last = seen(OVERDUE_AFTER);
             assert_eq!((last.errors, last.waits.stalled), (0, stalled), "{value}");
+            assert_eq!(last.waits.unfinished_streams, 1 - stalled, "{value}");
             assert_eq!((last.total(), last.waits.open_bodies), (2, 0), "{value}");
         }
     }

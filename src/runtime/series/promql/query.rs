@@ -9,6 +9,7 @@ use crate::series_set::SeriesSet;
 use promql_parser::parser::Expr;
 use std::collections::BTreeMap;
 
+use super::selections::SelectorScope;
 use super::{eval, guard, selections};
 
 /// A series is stale this many milliseconds after its last sample: agents miss single measurements.
@@ -176,7 +177,15 @@ impl Query {
     /// # Errors
     /// It uses something unsupported.
     pub fn selections(&self, steps: QuerySteps) -> Result<Selections, QueryError> {
-        selections::collect(&self.0, steps)
+        selections::collect(&self.0, steps, SelectorScope::All)
+    }
+
+    /// Those of its selections for which no `or` has an alternative.
+    ///
+    /// # Errors
+    /// It uses something unsupported.
+    pub fn required_selections(&self, steps: QuerySteps) -> Result<Selections, QueryError> {
+        selections::collect(&self.0, steps, SelectorScope::OutsideOr)
     }
 
     /// Evaluates it as an instant query.

@@ -80,14 +80,26 @@ pub(super) fn key(selector: &VectorSelector) -> Result<String, QueryError> {
     Ok(texts.join(","))
 }
 
-pub(super) fn collect(expr: &Expr, steps: QuerySteps) -> Result<Selections, QueryError> {
-    let mut walk = SelectionCollector { whole: steps, needs: Selections::new() };
+/// Which selectors are collected.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum SelectorScope {
+    All,
+    OutsideOr,
+}
+
+pub(super) fn collect(
+    expr: &Expr,
+    steps: QuerySteps,
+    scope: SelectorScope,
+) -> Result<Selections, QueryError> {
+    let mut walk = SelectionCollector { whole: steps, scope, needs: Selections::new() };
     walk.visit(expr, steps.start, steps.last())?;
     Ok(walk.needs)
 }
 
 struct SelectionCollector {
     whole: QuerySteps,
+    scope: SelectorScope,
     needs: Selections,
 }
 
@@ -132,6 +144,9 @@ impl SelectionCollector {
             Expr::Unary(unary) => self.visit(&unary.expr, start, end),
             Expr::Paren(paren) => self.visit(&paren.expr, start, end),
             Expr::Binary(binary) => {
+                if self.scope == SelectorScope::OutsideOr && binary.op.to_string() == "or" {
+                    return Ok(());
+                }
                 self.visit(&binary.lhs, start, end)?;
                 self.visit(&binary.rhs, start, end)
             }

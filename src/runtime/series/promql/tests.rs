@@ -280,3 +280,11 @@ fn rates_of_rows_need_no_longer_range() {
     assert_eq!(lines[0].1.len(), 21);
     assert!(lines[0].1.iter().all(|(_, value)| (value - 122.0).abs() < 13.0), "{lines:?}");
 }
+
+#[test]
+fn a_selection_with_an_alternative_is_not_required() {
+    let query = Query::parse("(sum(rate(errors[1m])) or vector(0)) / sum(requests) < 1").unwrap();
+    let required = query.required_selections(QuerySteps::once(END)).unwrap();
+    let names: Vec<_> = required.values().map(|selection| selection.name()).collect();
+    assert_eq!(names, [Some("requests")]);
+}

@@ -7,9 +7,9 @@ use crate::model::alert::RuleFile;
 use crate::model::capability::Capability;
 use crate::model::measured::Measured;
 use crate::model::name::JobId;
-use crate::series::names::{CANARY, INSTANCE, JOB, UP};
-use crate::series::{Matcher, SeriesSelection, job_label};
-use crate::silent::{job_of, lost_reporters};
+use crate::series::names::{ALLOCATION, CANARY, INSTANCE, JOB, UP};
+use crate::series::{Labels, Matcher, Series, SeriesSelection, job_label};
+use crate::silent::{job_of, lost_reporters, required_inputs};
 use crate::state::State;
 use crate::{MetricsQueryError, MetricsReader};
 
@@ -34,7 +34,55 @@ pub(super) async fn evaluate(
     if gap.is_none() {
         gap = missing_canary(reader, (state, id), selections, at).await?;
     }
+    if gap.is_none() {
+        gap = missing_metric(reader, (state, id), expr, at).await?;
+    }
     Ok(Measured::new(values, gap))
+}
+
+/// The recent series of the job's project.
+async fn read(
+    reader: &mut MetricsReader,
+    id: &JobId,
+    matchers: Vec<Matcher>,
+    at: i64,
+) -> Result<Vec<Series>, MetricsQueryError> {
+    let selection = SeriesSelection { matchers, from: at - WINDOW_MS, to: at, labels_only: false };
+    reader.read(selection, Some(id.project.clone())).await.map(|found| found.into_series())
+}
+
+/// A selector that finds series of the job but none of a canary, unless it is meant for the old
+/// version or has an alternative.
+async fn missing_metric(
+    reader: &mut MetricsReader,
+    (state, id): (&State, &JobId),
+    expr: &str,
+    at: i64,
+) -> Result<Option<String>, MetricsQueryError> {
+    let budget = reader.query_budget();
+    let canary_label = Labels::new(UP, [(CANARY, "true")]);
+    for selection in required_inputs((state, Some(&id.project)), expr, at, &budget) {
+        let by_version =
+            SeriesSelection { matchers: selection.matchers_of(CANARY), ..selection.clone() };
+        if !by_version.matches(&canary_label, &budget).unwrap_or(true) {
+            continue;
+        }
+        let mut own = read(reader, id, selection.matchers, at).await?;
+        // Servers derive `ALLOCATION` from the state.
+        own.retain(|one| {
+            one.labels.name() != ALLOCATION && job_of(&one.labels).as_ref() == Some(id)
+        });
+        if let Some(first) = own.first()
+            && let Some(canary) = unmeasured_canary((state, id), &own, at)
+        {
+            return Ok(Some(format!(
+                "it finds no samples of {} from the canary {canary}; export that metric, or if \
+                 it only exists after an error, append `or vector(0)` to its term",
+                first.labels.name()
+            )));
+        }
+    }
+    Ok(None)
 }
 
 /// A canary without samples, if the query reads the job's series. One that finds nothing may be
@@ -47,15 +95,10 @@ async fn missing_canary(
 ) -> Result<Option<String>, MetricsQueryError> {
     let Some(job) = state.job(id) else { return Ok(None) };
     let has_metrics = job.spec().tasks.iter().any(|task| task.options.metrics.is_some());
-    let mut read = async |matchers| {
-        let selection =
-            SeriesSelection { matchers, from: at - WINDOW_MS, to: at, labels_only: false };
-        reader.read(selection, Some(id.project.clone())).await.map(|found| found.into_series())
-    };
     let mut own = Vec::new();
     let mut has_empty = false;
     for selection in selections {
-        let found = read(selection.matchers).await?;
+        let found = read(reader, id, selection.matchers, at).await?;
         has_empty |= found.is_empty();
         own.extend(found.into_iter().filter(|one| job_of(&one.labels).as_ref() == Some(id)));
     }
@@ -63,9 +106,16 @@ async fn missing_canary(
         if !has_empty || !has_metrics {
             return Ok(None);
         }
-        own = read(vec![Matcher::named(UP), Matcher::is(JOB, id.name.as_str())]).await?;
+        let up = vec![Matcher::named(UP), Matcher::is(JOB, id.name.as_str())];
+        own = read(reader, id, up, at).await?;
         own.retain(|one| one.points.value.last() == Some(&1.0));
     }
+    let canary = unmeasured_canary((state, id), &own, at);
+    Ok(canary.map(|canary| format!("it finds no samples of the canary {canary}")))
+}
+
+/// The name and node of a canary without recent samples among these series of its job.
+fn unmeasured_canary((state, id): (&State, &JobId), own: &[Series], at: i64) -> Option<String> {
     let mut measured = BTreeSet::new();
     for one in own.iter().filter(|one| !one.labels.get(CANARY).is_empty()) {
         // A rate needs two samples.
@@ -85,7 +135,5 @@ async fn missing_canary(
         state.node(&alloc.node).is_some_and(|node| node.can(Capability::LabelsCanaries))
             && measured.range(own(since)..=own(i64::MAX)).next().is_none()
     });
-    Ok(missing.map(|alloc| {
-        format!("it finds no samples of the canary {}.{} on {}", id.name, alloc.index, alloc.node)
-    }))
+    missing.map(|alloc| format!("{}.{} on {}", id.name, alloc.index, alloc.node))
 }
