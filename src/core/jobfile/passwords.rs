@@ -4,6 +4,7 @@
 //!
 //! Only texts are replaced, so a document keeps its shape. Never changes a stored job.
 
+mod escapes;
 mod output;
 mod patterns;
 
@@ -230,7 +231,7 @@ impl Passwords {
                 [in_text(&masked), known(1), Vec::from_iter(once(start..masked.len()))].concat()
             }
             TextKind::Path => [in_text(&masked), known(LONG_BYTES)].concat(),
-            TextKind::Output => self.in_output(&masked),
+            TextKind::Output => self.with_escaped_forms(&masked).in_output(&masked),
         };
         if ranges.is_empty() {
             return;

@@ -203,6 +203,27 @@ fn output_of(keys: &Value, text: &str) -> String {
 }
 
 #[test]
+fn an_escaped_password_is_hidden_in_output() {
+    let keys = json!({ "environment": { "PW": r#"Zq"2\a'b `&ü7"# } });
+    for form in [
+        r#"Zq\"2\\a'b `&ü7"#,
+        r#"Zq\\\"2\\\\a'b `&ü7"#,
+        r#"Zq\"2\\a'b `\u0026ü7"#,
+        r#"Zq\"2\\a'b `&\u00fc7"#,
+        r#"Zq"2\a'\''b `&ü7"#,
+        r#"Zq"2\a'"'"'b `&ü7"#,
+        r#"Zq\"2\\a'b \`&ü7"#,
+        r#"Zq\"2\\a\'b\ \`\&ü7"#,
+        "Zq%222%5Ca%27b%20%60%26%C3%BC7",
+        "Zq%222%5Ca%27b+%60%26%C3%BC7",
+    ] {
+        let text = format!("exec: \"cli {form} ping\": not found");
+        assert_eq!(output_of(&keys, &text), "exec: \"cli (hidden) ping\": not found");
+    }
+    assert_eq!(output_of(&keys, r#"cli Zq\"2\\… failed"#), "cli (hidden)… failed");
+}
+
+#[test]
 fn a_password_that_a_limit_has_cut_is_hidden_in_output() {
     let keys = json!({ "environment": { "PW": "1hush-hush-hush9" } });
     let long = " more".repeat(60);
