@@ -128,7 +128,7 @@ pub struct VolumeGrant {
     pub writes: bool,
     /// The identity of the copy, which has to exist and be this one; none: it may be created.
     pub expected: Option<VolumeIdentity>,
-    /// The services beside which the replica has written to its former copy.
+    /// The services beside which the replica has written to its former copy, or before format 5.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub shares_with: Vec<JobId>,
     /// The mark that the agent must have. An assignment has the newest; the state has one only while

@@ -248,6 +248,9 @@ impl ApplyContext<'_> {
         if begins(Rule::NoForeignServerTokens) {
             self.revoke_tokens_of_other_servers();
         }
+        if begins(Rule::SingleWriters) {
+            self.record_sharers();
+        }
         if begins(Rule::GuardedExpiry) {
             self.begin_guarded_expiry();
         }

@@ -29,6 +29,7 @@ mod recovery;
 mod renames;
 mod replicas;
 mod returns;
+mod sharing;
 mod system;
 mod table;
 mod turns;

@@ -367,6 +367,8 @@ impl ApplyContext<'_> {
                 volume.system_purpose = Some((id.clone(), purpose));
             } else if let Some(user) = volume.users.get_mut(id) {
                 user.purpose = Some(purpose);
+                // A later job of this name may be any program.
+                user.sharers.clear();
             }
         }
     }

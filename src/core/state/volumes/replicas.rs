@@ -103,6 +103,9 @@ impl ApplyContext<'_> {
         for (mount, grant) in self.state.volume_uses(spec).iter().zip(&mut grants) {
             let copy = CopyId { node: node.clone(), number: grant.number };
             grant.shares_with = self.state.former_sharers(replica, &mount.id, &copy);
+            grant.shares_with.extend(self.state.earlier_sharers(id, &mount.id));
+            grant.shares_with.sort();
+            grant.shares_with.dedup();
             self.interrupt_reader(node, &mount.id.copy(grant.number));
             let is_substitute = !mount.is_per_replica
                 && self.state.volumes.inactive_copy(node, &mount.id).is_some();

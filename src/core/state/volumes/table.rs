@@ -153,6 +153,9 @@ pub struct VolumeUser {
     /// The replicas that are holders of their copy: no other service has taken it from them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) turns: BTreeMap<u32, WriterTurn>,
+    /// The services beside which it wrote to a copy before format 5, if they name it too.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) sharers: BTreeSet<JobId>,
 }
 
 /// The last run of a replica of a service as the writer of a volume.

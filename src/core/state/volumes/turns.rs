@@ -58,7 +58,7 @@ impl State {
     }
 
     /// The mounts of a job for writing, with the names that the records have.
-    fn recorded_write_mounts<'j>(&self, spec: &'j JobSpec) -> Vec<WriteMount<'j>> {
+    pub(super) fn recorded_write_mounts<'j>(&self, spec: &'j JobSpec) -> Vec<WriteMount<'j>> {
         spec.write_mounts(self.isolated_as(&spec.id()).map(|_| &spec.project))
     }
 

@@ -122,3 +122,34 @@ fn exclusive_needs_format_5_and_an_agent_that_enforces_it() {
     restart(&mut site);
     assert_eq!(versions(&mut site), [2]);
 }
+
+#[test]
+fn services_that_were_stopped_for_the_upgrade_go_on_sharing_if_they_ran_side_by_side() {
+    let stop = |site: &mut Site, job: &str| {
+        site.cluster.ask(Command::StopJob { job: job.parse().unwrap(), purge: false });
+        site.settle();
+    };
+    for (command, target, is_successor, is_paired) in [
+        ("command: save", "/b", false, true),
+        ("command: save", "/b", true, false),
+        ("command: save", "/d", false, false),
+        ("user: root", "/b", false, false),
+    ] {
+        let mut other = with_data("other", "", &format!("replicas: 1, {command}"));
+        other.tasks[0].volumes[0].target = target.into();
+        let mut site = Site::with_db();
+        if is_successor {
+            stop(&mut site, "db");
+        }
+        assert_eq!(site.run(other.clone()), ["n0"]);
+        stop(&mut site, "db");
+        stop(&mut site, "other");
+        site.cluster.apply(Command::RaiseFormat { format: 5 });
+        site.run(other);
+        site.run(db("n0"));
+        let alloc = site.cluster.running("db")[0].clone();
+        let sharers = alloc.grant.volumes[0].shares_with.iter().map(|id| id.name.as_str());
+        let expected = if is_paired { vec!["other"] } else { Vec::new() };
+        assert_eq!(Vec::from_iter(sharers), expected, "{command} {target} {is_successor}");
+    }
+}
