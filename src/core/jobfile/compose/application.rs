@@ -43,7 +43,7 @@ pub(super) struct ComposeModel<'w> {
     /// The absolute path of the first file's directory.
     pub(super) directory: String,
     home: String,
-    /// The files of variables that were filled in.
+    /// The files of variables that were filled in, and those of secrets before any override.
     env_files: BTreeSet<String>,
     /// The paths of the files of secrets and variables, by their contents.
     secret_contents: OnceCell<BTreeMap<Vec<u8>, String>>,
@@ -90,6 +90,28 @@ impl<'w> ComposeModel<'w> {
             let is_secret = original.is_some() || base_name(name) == ".env";
             (is_secret && !bytes.trim_ascii().is_empty()).then_some((*name, original))
         })
+    }
+
+    /// Warns of those that may have secrets among the files that are sent for the mount of `path`.
+    pub(super) fn warn_of_secrets(
+        &self,
+        path: &str,
+        files: &[(&str, Vec<u8>)],
+        item: &Item<'_>,
+        report: &Diagnostics,
+    ) {
+        let Some(loader) = &report.loader else { return };
+        let secrets = self.secret_contents.get_or_init(|| self.read_secret_files(report));
+        for (name, bytes) in files.iter().filter(|(_, bytes)| !bytes.trim_ascii().is_empty()) {
+            let file = normalize_path(&format!("{path}/{name}"));
+            if secrets.contains_key(bytes) || is_env_file(base_name(&file)) {
+                loader.warn(format!(
+                    "{}: {file} is stored unencrypted with the job; if it has passwords, mount it \
+                     under secrets: with a target instead",
+                    item.path
+                ));
+            }
+        }
     }
 
     /// The files of secrets and variables by their contents, also those of other profiles.
@@ -157,6 +179,13 @@ impl<'w> ComposeModel<'w> {
     }
 }
 
+/// Whether a name is usual for a file of variables, and not for its template.
+fn is_env_file(name: &str) -> bool {
+    let is_template =
+        [".example", ".sample", ".template", ".dist"].iter().any(|end| name.ends_with(*end));
+    name.ends_with(".env") || (name.starts_with(".env.") && !is_template)
+}
+
 pub(super) fn application(
     mut tree: Node,
     compose_project: String,
@@ -204,6 +233,7 @@ pub(super) fn application(
     };
     let networks = tree.get("networks").map(Node::entries).unwrap_or_default();
     let flags = extension::top_flags(&fields, &mut notes, report);
+    extension::note_misplaced(tree, &mut Vec::new(), &mut notes);
     env_files.insert(".env".to_owned());
     env_files.extend(choice.variables_file.clone());
     let mut model = ComposeModel {

@@ -1,5 +1,5 @@
 //! `x-orch`. Of a service: keys of a job file, which are merged into the job that it has become. At
-//! the top of a file: flags of `orch run`.
+//! the top of a file: flags of `orch run`. Of a mount: `writers`.
 
 use super::keys::ServiceNotes;
 use super::merge::merged;
@@ -96,6 +96,68 @@ pub(super) fn write(service: &ComposeService<'_>, job: &mut MapBuilder, report: 
             _ => {}
         }
         merge_into(job, key, value);
+    }
+}
+
+/// Sets `writers` of a mount, which takes precedence over that of its volume. `is_plain`: it mounts a
+/// named volume without a driver. Nothing is an error, since earlier releases ignored all of it.
+pub(super) fn write_mount(
+    service: &str,
+    mount: &mut MapBuilder,
+    is_plain: bool,
+    notes: &mut ServiceNotes,
+) {
+    let Some(extension) = mount.get("x-orch").cloned() else { return };
+    if !matches!(extension.value, Value::Map(_)) {
+        notes.add(
+            service,
+            "x-orch of a mount has no effect; use a map, for example { writers: many }",
+        );
+    }
+    for Entry { key, value, .. } in extension.entries() {
+        let remedy = match (key.as_str(), value.as_str()) {
+            ("writers", _) if !is_plain => "it applies to named volumes without a driver only",
+            ("writers", Some("one" | "many" | "exclusive")) => {
+                mount.remove(key);
+                mount.put(key, value.clone());
+                continue;
+            }
+            ("writers", _) => "use one, many or exclusive",
+            ("disposable" | "per_replica" | "move", _) => "set it for the volume, next to services",
+            _ => "the only valid key is writers",
+        };
+        notes.add(service, format!("x-orch.{key} of a mount has no effect; {remedy}"));
+    }
+}
+
+/// Notes each `x-orch` at or below `path` that nothing reads.
+pub(super) fn note_misplaced<'n>(
+    node: &'n Node,
+    path: &mut Vec<&'n str>,
+    notes: &mut ServiceNotes,
+) {
+    if let Value::List(items) = &node.value {
+        return items.iter().for_each(|item| note_misplaced(item, path, notes));
+    }
+    for Entry { key, value, .. } in node.entries() {
+        if key == "x-orch" {
+            let is_read = match path.as_slice() {
+                [] | ["services", _] | ["services", _, "volumes"] => true,
+                ["volumes", _] => matches!(value.value, Value::Map(_)),
+                // It is the name of a variable or a label.
+                [.., "environment" | "labels"] => true,
+                _ => false,
+            };
+            if !is_read {
+                let remedy =
+                    "use a map at the top of the file, or in a service, a mount or a volume";
+                notes.add("", format!("{}.x-orch has no effect; {remedy}", path.join(".")));
+            }
+        } else if !key.starts_with("x-") {
+            path.push(key);
+            note_misplaced(value, path, notes);
+            path.pop();
+        }
     }
 }
 

@@ -48,7 +48,8 @@ pub(super) struct ComposeLoader<'r> {
     unset: BTreeSet<String>,
     /// The variables with a password's name that were used, with their values.
     pub(super) passwords: RefCell<BTreeSet<(String, String)>>,
-    /// The files of variables that entries of `include` have used.
+    /// The files of variables that entries of `include` have used, and those that any file has named
+    /// for a secret, even if a later one overrides that.
     pub(super) env_files: BTreeSet<String>,
 }
 
@@ -86,6 +87,9 @@ impl<'r> ComposeLoader<'r> {
     /// Reads a file with all that it refers to, and merges it into the earlier ones.
     fn merge(&mut self, earlier: Option<Node>, number: usize, scope: &FileScope) -> Option<Node> {
         let mut next = self.parsed(number, scope)?;
+        let secrets = next.get("secrets").map(Node::entries).unwrap_or_default();
+        let files = secrets.iter().filter_map(|one| one.value.get("file")?.as_str());
+        self.env_files.extend(files.map(|file| join(&scope.directory, file)));
         self.include(&mut next, scope);
         self.extend(&mut next, earlier.as_ref(), scope);
         let all = match earlier {
@@ -374,6 +378,11 @@ impl<'r> ComposeLoader<'r> {
         for section in found {
             let is_shared =
                 ["services", "networks", "volumes", "secrets", "configs"].contains(&&*section.key);
+            if section.key == "x-orch" {
+                let warning = "x-orch at the top of an included file has no effect; set it in the \
+                               including file";
+                self.warn_once(warning.to_owned());
+            }
             if !is_shared {
                 continue;
             }

@@ -9,10 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::application::ComposeModel;
 use super::keys::ServiceNotes;
 use super::load::normalize_path;
-use super::normalize_name;
 use super::service::{ComposeService, MapBuilder};
 use super::spread::prefixes;
 use super::storage::{add_files, is_read_only, is_repository, list_files};
+use super::{extension, normalize_name};
 use crate::limits::VOLUMES_MAX;
 use crate::loader::FileListing;
 use crate::model::directory_volume::{Directory, below};
@@ -158,7 +158,9 @@ impl LocalMount<'_> {
         let Self { service, directories, path, item } = self;
         let absolute = service.model.absolute(path);
         volume.remove("type");
-        if let Some((name, subpath)) = directories.containing(&absolute) {
+        let containing = directories.containing(&absolute);
+        extension::write_mount(service.name, &mut volume, containing.is_some(), notes);
+        if let Some((name, subpath)) = containing {
             let what = if subpath.is_empty() {
                 "kept in a named volume of the project"
             } else {
@@ -218,9 +220,11 @@ impl LocalMount<'_> {
                         );
                     }
                     item.invalid(report, message);
+                } else {
+                    service.model.warn_of_secrets(path, &read, item, report);
                 }
             }
-            Ok(_) => {}
+            Ok(read) => service.model.warn_of_secrets(path, &read, item, report),
             Err(why) => item.invalid(report, format!("{path} can't be sent: {why}")),
         }
         notes.add_mount(path, "sent with the job");
@@ -247,11 +251,6 @@ impl LocalMount<'_> {
         }
         // Like a host path, it starts empty, whichever service is first.
         engine.put("nocopy", Node::new(at, Value::Bool(true)));
-        // A directory has no entry under the file's `volumes` that could have this key.
-        if let Some(writers) = volume.get("x-orch").and_then(|keys| keys.get("writers")).cloned() {
-            volume.remove("writers");
-            volume.put("writers", writers);
-        }
         volume.text("source", at, name);
         volume.put("volume", engine.node());
         volume.node()
@@ -287,8 +286,9 @@ impl LocalMount<'_> {
             );
             return item.invalid(report, message);
         }
-        if let Err(why) = add_files(files, &absolute, target, true, item, config, report) {
-            item.invalid(report, format!("{path} can't be sent: {why}"));
+        match add_files(files, &absolute, target, true, item, config, report) {
+            Ok(read) => service.model.warn_of_secrets(path, &read, item, report),
+            Err(why) => item.invalid(report, format!("{path} can't be sent: {why}")),
         }
         notes.add_mount(path, "sent with the job, and read-only even without :ro");
     }

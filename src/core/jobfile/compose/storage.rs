@@ -3,13 +3,13 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use super::SecretValue;
 use super::application::ComposeModel;
 use super::keys::{self, ServiceNotes, check};
 use super::load::{normalize_path, texts};
 use super::network::{external, given_name, is_external};
 use super::send::{self, LocalMount};
 use super::service::{ComposeService, MapBuilder};
+use super::{SecretValue, extension};
 use crate::keys as job_keys;
 use crate::limits::SECRET_BYTES_MAX;
 use crate::loader::FileListing;
@@ -134,6 +134,9 @@ pub(super) fn volumes(
                 }
             }
         }
+        if source.as_ref().is_none_or(|source| source.starts_with(['/', '.', '~'])) {
+            extension::write_mount(service, &mut volume, false, notes);
+        }
         match source {
             None => {}
             Some(path)
@@ -153,6 +156,8 @@ pub(super) fn volumes(
                         && !name.is_empty()
                     {
                         notes.add("", format!("{path} is stored with the secrets in {name}"));
+                    } else {
+                        model.warn_of_secrets(&path, &read, &item, report);
                     }
                     Ok(files.iter().all(|(name, _)| !name.is_empty()))
                 });
@@ -181,7 +186,13 @@ pub(super) fn volumes(
                     false => bind.put("create_host_path", yes()),
                 }
             }
-            Some(name) => named(model, &name, &item, &mut volume, &mut engine, notes, report),
+            Some(name) => {
+                named(model, &name, &item, &mut volume, &mut engine, notes, report);
+                let driver = engine.get("driver").and_then(Node::as_str);
+                let is_plain = driver.is_none_or(|driver| driver == "local")
+                    && engine.get("driver_opts").is_none_or(|all| all.entries().is_empty());
+                extension::write_mount(service, &mut volume, is_plain, notes);
+            }
         }
         for (key, part) in [("bind", bind), ("volume", engine)] {
             if !part.is_empty() {

@@ -69,3 +69,37 @@ fn only_a_wrong_value_of_a_known_key_is_an_error() {
     }
     assert!(problems(&with_keys("x-orch: { priority: high }"))[0].contains("priority"));
 }
+
+#[test]
+fn a_mount_sets_its_writers_and_the_rest_is_noted() {
+    use crate::model::writers::WriterPolicy::{Exclusive, Many, One};
+    let volumes = "volumes: { a: {}, b: { x-orch: { writers: many } }, nfs: { driver: other } }";
+    for (source, keys, policy, note) in [
+        ("a", "{ writers: many }", Many, ""),
+        ("b", "{ writers: exclusive }", Exclusive, ""),
+        ("b", "{ writers: bogus }", Many, "use one, many or exclusive"),
+        ("a", "{ bogus: 1 }", One, "x-orch.bogus of a mount has no effect"),
+        ("a", "{ disposable: true }", One, "set it for the volume"),
+        ("a", "5", One, "use a map"),
+        ("nfs", "{ writers: many }", One, "without a driver only"),
+        ("/mnt", "{ writers: many }", One, "without a driver only"),
+    ] {
+        let kind = if source.starts_with('/') { "bind" } else { "volume" };
+        let mount = format!("{{ type: {kind}, source: {source}, target: /d, x-orch: {keys} }}");
+        let found = good(&(with_keys(&format!("volumes: [{mount}]")) + volumes));
+        let how = job(&found, "a").tasks[0].options.mounts.get("/d");
+        assert_eq!(how.map_or(One, |how| how.writers()), policy, "{mount}");
+        let noted = found.notes.iter().find(|one| one.contains("of a mount has no effect"));
+        assert_eq!(noted.is_none(), note.is_empty(), "{mount}");
+        assert!(noted.is_none_or(|one| one.contains(note)), "{noted:?}");
+    }
+}
+
+#[test]
+fn the_extension_is_noted_where_nothing_reads_it() {
+    let top = "networks: { n: { x-orch: {} } }\nvolumes: { v: { x-orch: 5 } }\nx-a: { x-orch: {} }";
+    let found = good(&(with_keys("deploy: { x-orch: { priority: 80 } }") + top));
+    let places = found.notes.iter().filter_map(|one| one.split_once(".x-orch has no effect"));
+    let places = Vec::from_iter(places.map(|(place, _)| place));
+    assert_eq!(places, ["networks.n", "services.a.deploy", "volumes.v"]);
+}

@@ -180,3 +180,13 @@ fn the_mount_of_a_directory_sets_its_writers() {
     let found = read_in("/one", mount, "").unwrap();
     assert!(job(&found, "a").tasks[0].options.mounts["/d"].many_writers);
 }
+
+#[test]
+fn the_file_of_an_overridden_secret_is_still_a_secret() {
+    let first = "name: shop\nx-orch: { files: send }\nsecrets: { db: { file: keys/db } }\n\
+                 services: { a: { image: x, volumes: ['./keys:/k:ro'] } }";
+    let files = [first, "secrets: { db: { file: app.conf } }"]
+        .map(|text| ComposeFile { name: "c.yaml".into(), text: text.to_owned() });
+    let found = read(files.into(), Box::new(Checkout("/one")), &ComposeOptions::default());
+    assert!(found.unwrap_err().problems[0].to_string().contains("the secrets in db"));
+}

@@ -4,6 +4,8 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use super::*;
+use crate::FileListing;
+use crate::model::directory_volume::below;
 
 /// A machine that records the warnings.
 struct Recorder(Here, Rc<RefCell<Vec<String>>>);
@@ -23,6 +25,14 @@ impl FileLoader for Recorder {
 
     fn warn(&self, text: String) {
         self.1.borrow_mut().push(text);
+    }
+
+    fn list_files(&self, path: &str) -> FileListing {
+        let files = self.0.0.keys().filter_map(|name| {
+            below(&format!("/srv/shop/{name}"), path).map(|rest| (rest.to_owned(), false))
+        });
+        let files = Vec::from_iter(files);
+        if files.is_empty() { FileListing::Missing } else { FileListing::Files(files) }
     }
 }
 
@@ -79,5 +89,27 @@ fn a_password_that_stays_visible_is_named_without_its_value() {
         "command: [psql, -U, postgres]",
     ] {
         assert_eq!(of(keys), Vec::<String>::new(), "{keys}");
+    }
+}
+
+#[test]
+fn a_sent_file_that_may_have_secrets_is_named() {
+    let files = [
+        (".env", "A=1"),
+        ("pw.txt", "hush"),
+        ("app/.env.production", "A=2"),
+        ("app/.env.example", "A="),
+        ("app/index", "3"),
+    ];
+    for (mount, file) in [
+        ("./.env:/e:ro", ".env"),
+        ("./.env:/e", ".env"),
+        ("./pw.txt:/c:ro", "pw.txt"),
+        ("./app:/app:ro", "app/.env.production"),
+    ] {
+        let top = "x-orch: { files: send }\nsecrets: { pw: { file: ./pw.txt } }";
+        let found = warnings(&(with_keys(&format!("volumes: ['{mount}']")) + top), &files);
+        assert_eq!(found.len(), 1, "{found:?}");
+        assert!(found[0].contains(&format!(": {file} is stored unencrypted")), "{found:?}");
     }
 }
