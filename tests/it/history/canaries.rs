@@ -48,6 +48,13 @@ fn a_canary_beside_its_replica_has_its_own_series_and_a_replica_that_is_down_has
     for (name, query) in &partial {
         cluster.run(&queried(name, Some("app_broken 0"), query));
     }
+    // Only its old version has had an error.
+    let coded = |code: u16, value: u8| {
+        let query =
+            r#"max(app_broken{orch_job="coded", code="500"}) / max(up{orch_job="coded"}) < 1"#;
+        queried("coded", Some(&format!(r#"app_broken{{code=\"{code}\"}} {value}"#)), query)
+    };
+    cluster.run(&coded(500, 0));
     let recording = cluster.path().join("recording.yaml");
     std::fs::write(&recording, RECORDING).unwrap();
     cluster.orch(&["alert", "put", &recording.display().to_string()]).ok();
@@ -58,6 +65,7 @@ fn a_canary_beside_its_replica_has_its_own_series_and_a_replica_that_is_down_has
     for (name, query) in &partial {
         cluster.submit(&queried(name, Some("app_other 7"), query));
     }
+    cluster.submit(&coded(200, 7));
     cluster.submit(&service(
         "db",
         Some("members 1"),
@@ -100,5 +108,6 @@ fn a_canary_beside_its_replica_has_its_own_series_and_a_replica_that_is_down_has
     for name in ["fallback", "old"] {
         wait_for(&http, &format!(r#"app_other{{orch_job="{name}", orch_canary=""}} == 7"#));
     }
+    wait_for(&http, r#"app_broken{orch_job="coded", orch_canary=""} == 7"#);
     assert!(ask(&http, r#"app_broken{orch_canary=""} == 1"#).is_empty());
 }

@@ -51,8 +51,8 @@ async fn read(
     reader.read(selection, Some(id.project.clone())).await.map(|found| found.into_series())
 }
 
-/// A selector that finds series of the job but none of a canary, unless it is meant for the old
-/// version or has an alternative.
+/// A metric of the job that a canary lacks, unless its selector is meant for the old version or has
+/// an alternative.
 async fn missing_metric(
     reader: &mut MetricsReader,
     (state, id): (&State, &JobId),
@@ -72,13 +72,14 @@ async fn missing_metric(
         own.retain(|one| {
             one.labels.name() != ALLOCATION && job_of(&one.labels).as_ref() == Some(id)
         });
-        if let Some(first) = own.first()
-            && let Some(canary) = unmeasured_canary((state, id), &own, at)
-        {
+        let Some(name) = own.first().map(|one| one.labels.name().to_owned()) else { continue };
+        // The other matchers may select errors, which a good canary has not had.
+        let metric = vec![Matcher::named(&name), Matcher::is(JOB, id.name.as_str())];
+        own.extend(read(reader, id, metric, at).await?);
+        if let Some(canary) = unmeasured_canary((state, id), &own, at) {
             return Ok(Some(format!(
-                "it finds no samples of {} from the canary {canary}; export that metric, or if \
-                 it only exists after an error, append `or vector(0)` to its term",
-                first.labels.name()
+                "it finds no samples of {name} from the canary {canary}; export that metric, or \
+                 if it only exists after an error, append `or vector(0)` to its term"
             )));
         }
     }
