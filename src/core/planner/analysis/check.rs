@@ -199,7 +199,7 @@ impl RunningCheck<'_> {
 
     fn figures(&self) -> [VersionFigures; 2] {
         let restarts = restarts(self.state, self.job);
-        let has_long_polls = statistics::are_usual(self.counts(), |waits| waits.overdue);
+        let has_long_polls = statistics::has_long_polls(self.counts(), self.is_old_down());
         let are_stalls_errors = statistics::are_stalls_errors(self.counts(), self.is_old_down());
         std::array::from_fn(|version| {
             let counts = &self.counts()[version];

@@ -71,7 +71,7 @@ fn worse_if_significant(old: Proportion, new: Proportion, is_final: bool) -> Com
 
 /// Whether waits of a kind are the long polls or streams of the service, and so no errors: the old
 /// version has them too, and the new one has not clearly more.
-pub(super) fn are_usual(counts: &[AttemptCounts; 2], kind: WaitKind) -> bool {
+fn are_usual(counts: &[AttemptCounts; 2], kind: WaitKind) -> bool {
     let [old, new] = counts.each_ref().map(|one| Proportion::of_waits(one, kind));
     // A few requests of the old version are no evidence for many of the new one.
     let has_baseline = old.bad > 0.0 && (old.all >= REQUESTS_MIN / 2.0 || new.all < REQUESTS_MIN);
@@ -84,6 +84,15 @@ fn exceeds_chance(stalls: u64, all: u64) -> bool {
 
 fn completes_majority(counts: &AttemptCounts) -> bool {
     counts.waits.stalled.max(counts.waits.open_bodies) < counts.total().div_ceil(2)
+}
+
+/// Whether the attempts that wait for a response are long polls. Without a baseline, they may be
+/// while the new version completes most of its responses.
+pub(super) fn has_long_polls(counts: &[AttemptCounts; 2], is_old_down: bool) -> bool {
+    let waits = &counts[1].waits;
+    let waiting = waits.overdue.saturating_add(waits.stalled.max(waits.open_bodies));
+    (lacks_baseline(counts, is_old_down) && waiting < counts[1].total().div_ceil(2))
+        || are_usual(counts, |waits| waits.overdue)
 }
 
 /// Whether the stalls of the new version are neither chance nor usual. Without a baseline, they

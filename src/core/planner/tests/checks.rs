@@ -436,6 +436,18 @@ fn without_a_baseline_stalls_stop_only_a_canary_that_completes_few_responses() {
 }
 
 #[test]
+fn without_a_baseline_long_polls_stop_only_a_canary_that_completes_few_responses() {
+    let mut cluster = without_baseline("errors: 2%");
+    after(&mut cluster, 0, &counted([successes(0), waiting(100, 0)]));
+    assert!(steps(&cluster).done > 1);
+    for new in [waiting(1500, 0), AttemptCounts { errors: 200, ..waiting(100, 0) }] {
+        let mut cluster = without_baseline("errors: 2%");
+        after(&mut cluster, 0, &counted([successes(0), new]));
+        assert_stopped(&cluster, DeploymentStatus::Paused, "above the limit: error rate");
+    }
+}
+
+#[test]
 fn streams_that_never_end_pause_a_canary_if_the_old_version_ends_its_responses() {
     let streaming = |unfinished_streams| AttemptCounts {
         waits: AttemptWaits { unfinished_streams, ..AttemptWaits::NONE },
