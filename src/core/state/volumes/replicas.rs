@@ -103,7 +103,7 @@ impl ApplyContext<'_> {
         for (mount, grant) in self.state.volume_uses(spec).iter().zip(&mut grants) {
             let copy = CopyId { node: node.clone(), number: grant.number };
             grant.shares_with = self.state.former_sharers(replica, &mount.id, &copy);
-            grant.shares_with.extend(self.state.earlier_sharers(id, &mount.id));
+            grant.shares_with.extend(self.state.earlier_sharers(id, spec, &mount.id));
             grant.shares_with.sort();
             grant.shares_with.dedup();
             self.interrupt_reader(node, &mount.id.copy(grant.number));

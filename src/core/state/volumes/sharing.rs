@@ -3,7 +3,9 @@
 //! An agent pairs those that it finds at its upgrade, but has no record of stopped ones. So the state
 //! records the pairs when its format is raised, and each later grant has them.
 
-use super::table::VolumeUser;
+use std::collections::BTreeSet;
+
+use super::table::CopyId;
 use crate::model::allocation::ReportKind;
 use crate::model::image::repository;
 use crate::model::job::{JobKind, JobSpec};
@@ -15,11 +17,13 @@ use crate::state::{ApplyContext, Job, State, cost};
 
 /// A service that has outlasted another by more than this may be its successor.
 const STOP_INTERVAL: Millis = Millis::from_secs(3600);
+/// With more writers of a volume, none is recorded, since their pairs grow by the square. Internal.
+const WRITERS_MAX: usize = 16;
 
 /// A service that has written to a volume with its current version.
 struct EarlierWriter<'s> {
     id: &'s JobId,
-    user: &'s VolumeUser,
+    copies: BTreeSet<&'s CopyId>,
     mounts: Vec<WriteMount<'s>>,
     start: Timestamp,
     /// When it was stopped, or the present time.
@@ -29,32 +33,43 @@ struct EarlierWriter<'s> {
 impl EarlierWriter<'_> {
     fn has_shared_with(&self, other: &EarlierWriter<'_>) -> bool {
         let end = self.end.min(other.end);
-        let is_same_server = |own: &WriteMount<'_>| {
-            other.mounts.iter().any(|theirs| may_be_same_server(own, theirs))
-        };
         self.start.max(other.start) <= end
             && self.end.max(other.end) <= end + STOP_INTERVAL
-            && self.user.replicas.values().any(|copy| other.user.has(copy))
-            && !self.mounts.iter().any(is_same_server)
+            && !self.copies.is_disjoint(&other.copies)
+            && !may_both_serve(&self.mounts, &other.mounts)
     }
 }
 
-/// An image with its data at the same path may only have got other options.
+fn may_both_serve(own: &[WriteMount<'_>], others: &[WriteMount<'_>]) -> bool {
+    own.iter().any(|one| others.iter().any(|other| may_be_same_server(one, other)))
+}
+
+/// A server with its data at the same path may only have got other options, or another image.
 fn may_be_same_server(one: &WriteMount<'_>, other: &WriteMount<'_>) -> bool {
     let images = one.task.image().zip(other.task.image());
     let is_same_image =
         images.is_some_and(|((one, _), (other, _))| repository(one) == repository(other));
-    one.task.has_same_command(other.task) || (is_same_image && one.target == other.target)
+    let is_same_command =
+        one.task.entrypoint == other.task.entrypoint && one.task.command == other.task.command;
+    one.task.has_same_command(other.task)
+        || (one.target == other.target && (is_same_image || is_same_command))
 }
 
 impl State {
     /// The services with which a job has shared a volume before the upgrade.
-    pub(super) fn earlier_sharers(&self, job: &JobId, id: &VolumeId) -> Vec<JobId> {
+    pub(super) fn earlier_sharers(&self, job: &JobId, spec: &JobSpec, id: &VolumeId) -> Vec<JobId> {
         let Some(volume) = self.volumes.get(id) else { return Vec::new() };
         let all = volume.users.get(job).into_iter().flat_map(|user| &user.sharers);
         let is_mutual =
             |other: &&JobId| volume.users.get(*other).is_some_and(|it| it.sharers.contains(job));
-        all.filter(is_mutual).cloned().collect()
+        // An update may have made a second server of one of them.
+        let is_other_program = |other: &&JobId| {
+            self.job(other).is_some_and(|other| {
+                let others = self.mounts_of_volume(other.spec(), id);
+                !may_both_serve(&self.mounts_of_volume(spec, id), &others)
+            })
+        };
+        all.filter(is_mutual).filter(is_other_program).cloned().collect()
     }
 
     /// Whether a service has replicas, and no upgraded agent has kept the newest from starting.
@@ -85,11 +100,16 @@ impl ApplyContext<'_> {
                 if !mounts.is_empty() && self.state.was_admitted(name, job) {
                     let start = job.current().at;
                     let end = if job.stopped { job.changed_at } else { self.stamp.at };
-                    writers.push(EarlierWriter { id: name, user, mounts, start, end });
+                    let copies = user.replicas.values().collect();
+                    self.work.add_each(user.replicas.len(), cost::LOOKUP);
+                    writers.push(EarlierWriter { id: name, copies, mounts, start, end });
                 }
             }
             self.work.add_each(volume.users.len(), cost::ROW);
-            self.work.add_each(writers.len() * writers.len(), cost::SCAN);
+            if writers.len() > WRITERS_MAX {
+                continue;
+            }
+            self.work.add_each(writers.len() * writers.len(), cost::ROW);
             for own in &writers {
                 let others = writers.iter().filter(|other| own.has_shared_with(other));
                 pairs.extend(others.map(|other| (id.clone(), own.id.clone(), other.id.clone())));

@@ -140,6 +140,7 @@ fn services_that_were_stopped_for_the_upgrade_go_on_sharing_if_they_ran_side_by_
         let mut site = Site::with_db();
         if is_successor {
             stop(&mut site, "db");
+            site.cluster.now = site.cluster.now + crate::model::time::Millis(100);
         }
         assert_eq!(site.run(other.clone()), ["n0"]);
         stop(&mut site, "db");
@@ -151,5 +152,37 @@ fn services_that_were_stopped_for_the_upgrade_go_on_sharing_if_they_ran_side_by_
         let sharers = alloc.grant.volumes[0].shares_with.iter().map(|id| id.name.as_str());
         let expected = if is_paired { vec!["other"] } else { Vec::new() };
         assert_eq!(Vec::from_iter(sharers), expected, "{command} {target} {is_successor}");
+    }
+}
+
+#[test]
+fn no_pair_from_before_the_upgrade_has_two_servers() {
+    let sidecar = |name: &str| {
+        let mut spec = with_data(name, "", "replicas: 1, command: save");
+        spec.tasks[0].volumes[0].target = "/b".into();
+        spec
+    };
+    let file = "{ job: other, replicas: 1, image: 'b:1', volumes: ['data:/d'] }";
+    let server = orch_jobfile::read(file, orch_jobfile::Format::Yaml).unwrap().remove(0);
+    for (before, after, more, expected) in [
+        (sidecar("other"), sidecar("other"), 0, 1),
+        (server.clone(), server.clone(), 0, 0),
+        (sidecar("other"), server, 0, 0),
+        (sidecar("other"), sidecar("other"), 15, 0),
+    ] {
+        let mut site = Site::with_db();
+        assert_eq!(site.run(before), ["n0"]);
+        for number in 0..more {
+            assert_eq!(site.run(sidecar(&format!("more{number}"))), ["n0"]);
+        }
+        for job in ["db", "other"] {
+            site.cluster.ask(Command::StopJob { job: job.parse().unwrap(), purge: false });
+        }
+        site.settle();
+        site.cluster.apply(Command::RaiseFormat { format: 5 });
+        site.run(after);
+        site.run(db("n0"));
+        let alloc = site.cluster.running("db")[0].clone();
+        assert_eq!(alloc.grant.volumes[0].shares_with.len(), expected, "{more}");
     }
 }
