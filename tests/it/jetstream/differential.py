@@ -34,6 +34,8 @@ EXCEPTIONS = {
     "nats-server, on whether a pull ended empty or half full.",
     "below-floor": "nats-server ignores some answers to deliveries before an acknowledged one, and "
     "the removal of their messages.",
+    "latest-pending": "With last_per_subject, nats-server delivers each later message, but counts "
+    "only one for each subject as pending.",
     "absent-message": "Deleting one is 10043 or 10057, by nats-server's kind of storage.",
     "needless-answer": "With ack_policy none, 2.9 confirms answers and 2.15 has no responder.",
     "removal-acks-all": "With ack_policy all, nats-server takes the removal of a pending message "
@@ -298,7 +300,8 @@ class Run:
             keys.remove("first_seq")
         counts = {"stream": pick(state, *keys, *([] if self.excepts("sizes") else ["bytes"]))}
         for (name, consumer), info in zip(self.consumers.items(), infos, strict=True):
-            keys = ["num_pending"]
+            is_latest = consumer.config.get("deliver_policy") == "last_per_subject"
+            keys = [] if is_latest and self.excepts("latest-pending") else ["num_pending"]
             if not (consumer.lingers and self.excepts("last-nak")):
                 keys.append("num_ack_pending")
                 miscounts = consumer.given_up or consumer.was_purged

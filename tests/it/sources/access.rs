@@ -5,8 +5,8 @@ use serde_json::json;
 
 use super::fixture::{Fixture, contains};
 use crate::notifications::{orch, wait_for_text};
-use crate::support::Cluster;
 use crate::support::git_server::GitServer;
+use crate::support::{Cluster, SHORT};
 
 #[test]
 fn a_source_has_its_roles_up_to_its_maker_and_is_audited() {
@@ -27,7 +27,8 @@ fn a_source_has_its_roles_up_to_its_maker_and_is_audited() {
     let put_as = |name: &str, flags: &str| {
         let token = shop.orch(&format!("token create {name} {flags} -o json")).ok().json();
         let settings = json!({ "git": shop.git.url, "ref": "main" });
-        let http = shop.http.with_token(token["secret"].as_str());
+        // With connections of its own, since a server closes those of a token that is revoked.
+        let http = shop.http.with_token(token["secret"].as_str()).timeout(SHORT);
         http.json("PUT", "/v1/sources/shop?project=shop", &settings).status
     };
     // The repository is on loopback, which takes `host-network`.
