@@ -56,7 +56,8 @@ fn a_framework_has_the_permissions_of_its_token_or_of_the_anonymous_role() {
     assert!(!seen.text().contains("private") && !seen.text().contains("hidden"));
     orch(&cluster, "token revoke developer").ok();
     wait_until("the end of its subscription", SHORT, || {
-        let all = http.with_token(Some(&viewer)).get("/frameworks").ok().value();
+        // The server also closes the connection that the viewer shares with the revoked token.
+        let all = http.with_token(Some(&viewer)).read("/frameworks")?;
         if named(&all["frameworks"], "etl")["active"] == false {
             Ok(())
         } else {

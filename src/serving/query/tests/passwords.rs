@@ -10,6 +10,7 @@ use crate::limits::JOB_VERSIONS_KEPT;
 use crate::model::allocation::{AllocReport, AllocStatus, CheckResult, Health, TaskState};
 use crate::model::incident::{ExitLog, ExitRecord};
 use crate::model::job::JobSpec;
+use crate::model::node::{Node, NodeSpec};
 use crate::model::reason::Reason;
 use crate::model::run::RunStatus;
 use crate::model::time::Millis;
@@ -226,13 +227,19 @@ fn only_readers_lose_what_a_run_quotes_of_a_job_that_is_gone() {
 
 #[test]
 fn a_run_hides_what_an_older_leader_has_stored() {
-    let mut cluster = Cluster::new(1);
+    let mut cluster = Cluster::new(0);
+    cluster.apply(Command::RaiseFormat { format: 4 });
+    let mut spec = Node::example("n0").spec;
+    spec.version = "0.4.0".into();
+    spec.attributes.insert(NodeSpec::OPTIONS.into(), "yes".into());
+    cluster.apply(Command::RegisterNode { spec });
     let job = cluster
         .submit("job: a\nsteps: { a: { image: a, command: ls, environment: { PW: hush-1 } } }");
     let (inputs, trigger, by) = Default::default();
     cluster.apply(Command::ChangeRuns(Box::new(RunChange::Start { job, inputs, trigger, by })));
     cluster.plan();
     cluster.report_to(false, AllocStatus::Failed, Health::Unknown, "tried hush-1");
+    cluster.plan();
     let state = &cluster.state;
     let known = state.runs().all().next().unwrap();
     let ledger = run::ledger(state, known, String::new(), false);
