@@ -471,8 +471,8 @@ fn a_container_waits_if_no_mounts_can_be_read_unless_its_host_has_no_disks() {
 
     // Backups and moves need a directory that the agent scans.
     shell.write("pw", "open sesame\n");
-    shell.run(&format!("orch backup put b --to n1:{root}/b --password-file pw --every 3650d")).ok();
-    shell.wait("orch backup run b 2>&1 | grep \"its agent can't reach\"");
+    let put = format!("orch backup put b --to n1:{root}/b --password-file pw");
+    shell.run(&format!("! {put}")).ok().says(&["its agent can't reach"]);
 }
 
 #[test]
