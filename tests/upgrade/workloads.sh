@@ -215,7 +215,8 @@ check_framework() {
 # --- a cluster network, with one connection between the nodes that echoes numbered lines ---
 
 start_network() {
-  { job shop/web n1 "$NETWORK" "${FAST[@]}" && job shop/db n2 "$NETWORK" "${FAST[@]}"; } >network.yaml
+  local keys=("$NETWORK" 'update: { min_healthy: 0s }')
+  { job shop/web n1 "${keys[@]}" && job shop/db n2 "${keys[@]}"; } >network.yaml
   expect orch_with_features run network.yaml
   record_tasks web db
   eventually matches n2 get web db
