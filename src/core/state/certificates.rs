@@ -1,11 +1,12 @@
 //! Certificates of services, which all proxies share, and the ACME account, orders and challenges.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
+use super::cluster_limits::ClusterLimit;
 use super::format::Rule;
 use super::table::{Change, Table};
 use super::{AccessEvent, ApplyContext, Event, Rejected, RejectedCode, Reply, State};
@@ -17,6 +18,8 @@ use crate::model::certificate::{
     AcmeAccount, AcmeConfig, AcmeOrder, Certificate, CertificateOrigin, IssuanceFailure,
 };
 use crate::model::expose::HostPattern;
+use crate::model::name::ProjectName;
+use crate::model::ownership::{ClusterName, NameKind};
 use crate::model::time::Timestamp;
 use crate::model::work;
 use crate::time::TimeShift;
@@ -228,30 +231,93 @@ impl CertificateTable {
     }
 }
 
+/// The host names that need a certificate from ACME.
+#[derive(Debug, Default)]
+pub struct AcmeDemand<'s> {
+    /// Those that are ordered and renewed, each with the project for whose share it counts.
+    pub ordered: BTreeMap<&'s HostPattern, &'s ProjectName>,
+    /// Those whose first certificate would exceed the limit, or the share of their project.
+    pub over_limit: BTreeSet<&'s HostPattern>,
+}
+
 impl State {
     /// The host names of active jobs that allow ACME.
     pub fn acme_candidates(&self) -> BTreeSet<&HostPattern> {
-        let jobs = self.jobs().filter(|(_, job)| job.active());
-        let specs = jobs.flat_map(|(_, job)| [job.spec(), self.running_spec(job)]);
-        let exposed = specs.flat_map(|spec| spec.expose.values());
-        exposed.filter(|one| one.is_routed_by_name()).flat_map(|one| one.acme_hosts()).collect()
+        self.acme_projects().into_keys().collect()
     }
 
-    /// Those of them for which certificates are ordered and renewed: all that the authority can
-    /// sign, and that neither an operator's certificate nor an ordered wildcard serves.
+    /// The same, each with the project of one of its jobs.
+    fn acme_projects(&self) -> BTreeMap<&HostPattern, &ProjectName> {
+        let jobs = self.jobs().filter(|(_, job)| job.active());
+        let specs = jobs.flat_map(|(_, job)| [job.spec(), self.running_spec(job)]);
+        let mut projects = BTreeMap::new();
+        for spec in specs {
+            let named = spec.expose.values().filter(|one| one.is_routed_by_name());
+            projects
+                .extend(named.flat_map(|one| one.acme_hosts()).map(|host| (host, &spec.project)));
+        }
+        projects
+    }
+
+    /// The project of each certificate. One that is no longer used counts for the owner of its name,
+    /// and an operator's for the cluster itself.
+    pub(super) fn certificate_owners(&self) -> Vec<Option<&ProjectName>> {
+        if self.certificates.by_host.is_empty() {
+            return Vec::new();
+        }
+        let projects = self.acme_projects();
+        let all = self.certificates.by_host.iter();
+        all.map(|(host, one)| {
+            let claimed = || {
+                let name = ClusterName::new(NameKind::Host, host.as_str());
+                self.ownership.get(&name).map(|claim| &claim.owner)
+            };
+            match one.origin {
+                CertificateOrigin::Acme => projects.get(host).copied().or_else(claimed),
+                CertificateOrigin::Given => None,
+            }
+        })
+        .collect()
+    }
+
+    /// The host names for which certificates are ordered and renewed.
     pub fn acme_names(&self, config: &AcmeConfig, now: Timestamp) -> BTreeSet<&HostPattern> {
+        self.acme_demand(config, now).ordered.into_keys().collect()
+    }
+
+    /// The candidates that the authority can sign, and that neither an operator's certificate nor an
+    /// ordered wildcard serves. Since orders and failures are only kept for ordered names, the share
+    /// of certificates bounds them too.
+    pub fn acme_demand(&self, config: &AcmeConfig, now: Timestamp) -> AcmeDemand<'_> {
         let table = &self.certificates;
         let valid = || table.all().filter(|one| now < one.valid_until);
         let given: CoveredHosts<'_> =
             valid().filter(|one| one.origin == CertificateOrigin::Given).collect();
-        let mut names = self.acme_candidates();
-        names.retain(|host| config.exclusion(host).is_none() && !given.has(host));
+        let mut names = self.acme_projects();
+        names.retain(|host, _| config.exclusion(host).is_none() && !given.has(host));
         let renewed: CoveredHosts<'_> = valid()
-            .filter(|one| one.hosts.first().is_some_and(|host| names.contains(host)))
+            .filter(|one| one.hosts.first().is_some_and(|host| names.contains_key(host)))
             .collect();
         // A name's own certificate hides a wildcard, so it has to be kept current.
-        names.retain(|host| table.get(host).is_some() || !renewed.has(host));
-        names
+        names.retain(|host, _| table.get(host).is_some() || !renewed.has(host));
+        let (mut limit, mut rows) = self.use_of(ClusterLimit::Certificates, now);
+        let has_shares = self.has_several_projects();
+        let parents = self.preview_parents();
+        let mut demand = AcmeDemand::default();
+        for (host, project) in names {
+            let project = parents.get(&Some(project)).copied().unwrap_or(project);
+            if table.get(host).is_none() {
+                let own = rows.entry(Some(project)).or_default();
+                if limit.used >= limit.max || (has_shares && limit.free(*own) == 0) {
+                    demand.over_limit.insert(host);
+                    continue;
+                }
+                *own += 1;
+                limit.used += 1;
+            }
+            demand.ordered.insert(host, project);
+        }
+        demand
     }
 }
 

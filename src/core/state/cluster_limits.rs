@@ -3,12 +3,18 @@
 //!
 //! Rows are only counted by project once a table is nearly full. A preview counts for the project
 //! of its source, so that branches add no shares.
+//!
+//! Most limits have a quarter more for the shares. One that is fixed, such as a range of ports or a
+//! disk, has shares only in a cluster with several projects, so that a single one can use all of it.
 
 use std::collections::BTreeMap;
 
 use super::format::Rule;
 use super::{ApplyContext, Rejected, RejectedCode, State, cost};
-use crate::limits::{BINDINGS_MAX, FRAMEWORKS_MAX, RECEIVERS_MAX, SILENCES_MAX, SOURCES_MAX};
+use crate::limits::{
+    BINDINGS_MAX, CERTIFICATES_MAX, FRAMEWORKS_MAX, RECEIVERS_MAX, SERVICE_PORTS, SILENCES_MAX,
+    SOURCES_MAX,
+};
 use crate::model::name::ProjectName;
 use crate::model::share::SharedLimit;
 use crate::model::time::Timestamp;
@@ -20,7 +26,12 @@ pub enum ClusterLimit {
     Sources,
     Frameworks,
     Bindings,
+    ServicePorts,
+    Certificates,
 }
+
+/// What each project uses of a limit that is counted outside of the state; none: the cluster itself.
+pub type ProjectUses = BTreeMap<Option<ProjectName>, u64>;
 
 impl ClusterLimit {
     pub fn as_str(self) -> &'static str {
@@ -30,6 +41,8 @@ impl ClusterLimit {
             Self::Sources => "sources",
             Self::Frameworks => "frameworks",
             Self::Bindings => "bindings",
+            Self::ServicePorts => "service ports",
+            Self::Certificates => "certificates",
         }
     }
 }
@@ -59,6 +72,8 @@ impl State {
             ClusterLimit::Bindings => {
                 (BINDINGS_MAX, self.roles.bindings().map(|one| one.project.as_ref()).collect())
             }
+            ClusterLimit::ServicePorts => (SERVICE_PORTS.len() / 5 * 4, self.service_port_owners()),
+            ClusterLimit::Certificates => (CERTIFICATES_MAX / 5 * 4, self.certificate_owners()),
         };
         let parents = self.preview_parents();
         let mut rows = BTreeMap::new();
@@ -67,6 +82,30 @@ impl State {
         }
         let projects = self.projects.all().len().saturating_sub(parents.len());
         (SharedLimit::above(common, owners.len(), projects), rows)
+    }
+
+    /// The amount that a project may add to a fixed limit of `max`.
+    pub fn free_for(&self, project: Option<&ProjectName>, max: u64, uses: &ProjectUses) -> u64 {
+        let used = uses.values().sum();
+        if !self.has_several_projects() {
+            return max.saturating_sub(used);
+        }
+        let parents = self.preview_parents();
+        let project = parents.get(&project).copied().or(project);
+        let own = uses.iter().filter(|(other, _)| {
+            parents.get(&other.as_ref()).copied().or(other.as_ref()) == project
+        });
+        let projects = self.projects.all().len().saturating_sub(parents.len()) as u64;
+        SharedLimit { max, used, projects }.free(own.map(|(_, amount)| amount).sum())
+    }
+
+    /// Whether fixed limits have shares. Previews don't count, nor `default` without jobs.
+    pub(crate) fn has_several_projects(&self) -> bool {
+        let parents = self.preview_parents();
+        let default = ProjectName::default();
+        let is_idle = |name: &ProjectName| *name == default && self.jobs_of(name).next().is_none();
+        let names = self.projects.all().map(|one| &one.name);
+        names.filter(|name| !parents.contains_key(&Some(*name)) && !is_idle(name)).nth(1).is_some()
     }
 
     /// The number of projects that have a share; none below format 4, which has no shares.
@@ -96,11 +135,21 @@ impl ApplyContext<'_> {
         if !self.state.has(Rule::LimitShares) {
             return Err(full);
         }
+        self.check_free(limit, project, 1)
+    }
+
+    /// Refuses `more` rows of a project if they exceed both the common part and its share.
+    pub(crate) fn check_free(
+        &self,
+        limit: ClusterLimit,
+        project: Option<&ProjectName>,
+        more: u64,
+    ) -> Result<(), Rejected> {
         let (whole, rows) = self.state.use_of(limit, self.stamp.at);
         self.work.add((whole.used + 2 * SOURCES_MAX as u64) * cost::LOOKUP);
         let project = self.state.preview_parents().get(&project).copied().or(project);
         let own = rows.get(&project).copied().unwrap_or(0);
-        if whole.free(own) > 0 {
+        if whole.free(own) >= more {
             return Ok(());
         }
         let owner =

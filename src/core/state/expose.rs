@@ -4,17 +4,18 @@
 //! The successor of a job that leaves waits as its standby. Proxies know both, and switch with the
 //! one update that removes the old job, whose replicas answer for their `shutdown_delay`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 
+use super::cluster_limits::ClusterLimit;
 use super::format::Rule;
 use super::{ApplyContext, Job, Rejected, RejectedCode, State, cost};
 use crate::limits::{EXPOSED_ROUTES_MAX, SERVICE_PORTS};
 use crate::model::expose::{ExposeSpec, Mode, PathPrefix, RouteKey, ServicePort};
 use crate::model::job::JobSpec;
-use crate::model::name::{JobId, PortName};
+use crate::model::name::{JobId, PortName, ProjectName};
 
 /// The lowest `standby` of a successor. Apply gives these ranks, and determines them again whenever a
 /// job is stored. Lower ones come from Marathon's API.
@@ -161,6 +162,20 @@ impl State {
         had.find(is_free).or_else(|| unused.find(|port| !own.contains(port)))
     }
 
+    /// The project of each taken port in the range from which service ports are chosen.
+    pub(super) fn service_port_owners(&self) -> Vec<Option<&ProjectName>> {
+        let mut owners = BTreeMap::new();
+        for key in [RouteKey::UdpPort, RouteKey::Port] {
+            let range = key(*SERVICE_PORTS.start())..=key(*SERVICE_PORTS.end());
+            for (place, jobs) in self.route_owners.range(range) {
+                if let RouteKey::Port(port) | RouteKey::UdpPort(port) = place {
+                    owners.insert(*port, jobs.get_min().map(|job| &job.project));
+                }
+            }
+        }
+        owners.into_values().collect()
+    }
+
     /// The service ports that no job has, the lowest first.
     fn unused_ports(&self) -> impl Iterator<Item = u16> + use<'_> {
         let mut taken =
@@ -268,10 +283,41 @@ impl ApplyContext<'_> {
         ranked
     }
 
+    /// Refuses new ports in the range of service ports, chosen or named, beyond the project's share.
+    fn check_port_share(&self, spec: &JobSpec) -> Result<(), Rejected> {
+        let state = &*self.state;
+        let is_nearly_full =
+            state.route_owners.len() + spec.expose.len() > SERVICE_PORTS.len() / 5 * 4;
+        if !is_nearly_full || !state.has(Rule::PortShares) {
+            return Ok(());
+        }
+        let is_new = |port: &u16| {
+            let keys = [RouteKey::Port(*port), RouteKey::UdpPort(*port)];
+            SERVICE_PORTS.contains(port) && keys.iter().all(|key| state.route_owner(key).is_none())
+        };
+        let ports = spec.expose.values().filter_map(|exposed| exposed.port?.number());
+        let new = ports.filter(is_new).collect::<BTreeSet<_>>().len();
+        if new == 0 || !state.has_several_projects() {
+            return Ok(());
+        }
+        self.check_free(ClusterLimit::ServicePorts, Some(&spec.project), new as u64).map_err(
+            |full| {
+                let id = spec.id();
+                let first = SERVICE_PORTS.start();
+                let last = SERVICE_PORTS.end();
+                let message = format!(
+                    "job {id}: {}, or name ports outside of {first} to {last} under expose",
+                    full.message
+                );
+                Rejected::new(full.code, message)
+            },
+        )
+    }
+
     /// The job with its service ports, and its ranks as a successor.
     ///
     /// # Errors
-    /// Another job owns one of its routes, or no port is free.
+    /// Another job owns one of its routes, or no port is free for its project.
     pub(super) fn check_exposed(&self, spec: &Arc<JobSpec>) -> Result<Arc<JobSpec>, Rejected> {
         if spec.expose.is_empty() {
             return Ok(spec.clone());
@@ -306,6 +352,7 @@ impl ApplyContext<'_> {
             _ => false,
         };
         if !spec.expose.values().any(is_open) {
+            self.check_port_share(spec)?;
             return Ok(spec.clone());
         }
         let mut spec = spec.clone();
@@ -330,6 +377,7 @@ impl ApplyContext<'_> {
             own.insert(port);
             exposed.port = Some(ServicePort::Chosen(port));
         }
+        self.check_port_share(&spec)?;
         Ok(spec)
     }
 }

@@ -6,10 +6,13 @@ use std::sync::Arc;
 use super::{bytes_of, id, run, service};
 use crate::alerts::AlertChange;
 use crate::anomalies::AnomalyChange;
+use crate::certificates::CertificateChange;
 use crate::frameworks::FrameworkChange;
 use crate::limits::*;
 use crate::model::alert::{Alert, AlertId};
 use crate::model::anomaly::Anomaly;
+use crate::model::certificate::{AcmeConfig, Certificate, CertificateOrigin};
+use crate::model::expose::{ExposeSpec, HostPattern, Mode, ServicePort};
 use crate::model::framework::FrameworkInfo;
 use crate::model::job::JobSpec;
 use crate::model::name::ProjectName;
@@ -285,6 +288,80 @@ fn a_full_limit_leaves_another_project_its_share() {
             assert_eq!(check(&mut state), format == 4, "{limit} in format {format}");
         }
     }
+}
+
+fn exposing(job: &str, ports: impl Iterator<Item = ExposeSpec>) -> Command {
+    let job = id(job);
+    let mut spec = JobSpec { project: job.project, name: job.name, ..(*service("a", 0)).clone() };
+    spec.expose = ports.zip(0..).map(|(one, n)| (format!("p{n}").parse().unwrap(), one)).collect();
+    Command::SubmitJob { spec: spec.into(), if_version: None }
+}
+
+fn with_ports(job: &str, port: ServicePort, count: usize) -> Command {
+    let exposed = ExposeSpec { port: Some(port), ..ExposeSpec::new(Mode::Tcp) };
+    exposing(job, std::iter::repeat_n(exposed, count))
+}
+
+#[test]
+fn a_project_leaves_service_ports_to_others_unless_it_is_the_only_one() {
+    let chosen = |job: &str, count| with_ports(job, ServicePort::Chosen(0), count);
+    let fill = |state: &mut State| {
+        (0..6).filter(|number| accepts(state, chosen(&format!("big/j{number}"), 2000))).count()
+    };
+    let mut alone = State::default();
+    apply_all(&mut alone, [Command::RaiseFormat { format: 5 }]);
+    assert_eq!([fill(&mut alone), fill(&mut cluster(4))], [5, 5]);
+    let state = &mut cluster(5);
+    assert_eq!(fill(state), 4);
+    assert!(!accepts(state, with_ports("big/named", ServicePort::Fixed(19_999), 1)));
+    assert!(accepts(state, with_ports("big/named", ServicePort::Fixed(5432), 1)));
+    assert!(accepts(state, chosen("small/web", 500)) && !accepts(state, chosen("small/db", 1)));
+    // A job keeps the ports that it has.
+    assert!(accepts(state, chosen("big/j0", 1999)));
+}
+
+fn host(project: &str, number: usize) -> HostPattern {
+    format!("{project}{number}.org").parse().unwrap()
+}
+
+fn with_hosts(project: &str, numbers: Range<usize>) -> Command {
+    let job = format!("{project}/j{}", numbers.start);
+    let hosts = numbers.map(|number| host(project, number)).collect();
+    exposing(&job, [ExposeSpec { hosts, ..ExposeSpec::new(Mode::Http) }].into_iter())
+}
+
+#[test]
+fn a_project_leaves_certificates_to_others_unless_it_is_the_only_one() {
+    let config = AcmeConfig {
+        directory: String::new(),
+        email: String::new(),
+        roots: None,
+        binding: None,
+        dns: Default::default(),
+    };
+    let ordered = |state: &State, project: &str| {
+        let names = state.acme_names(&config, Timestamp(1));
+        names.iter().filter(|name| name.as_str().contains(project)).count()
+    };
+    let state = &mut State::default();
+    apply_all(state, [Command::RaiseFormat { format: 4 }]);
+    apply_all(state, (0..3).map(|job| with_hosts("big", job * 4000..(job + 1) * 4000)));
+    assert_eq!(ordered(state, "big"), CERTIFICATES_MAX);
+    apply_all(state, [with_hosts("small", 0..1000)]);
+    assert_eq!([ordered(state, "big"), ordered(state, "small")], [8000, 500]);
+    // A certificate is renewed also beyond the share.
+    let last = host("small", 999);
+    let issued = CertificateChange::Put(Certificate {
+        hosts: vec![last.clone()],
+        chain: Vec::new(),
+        sealed_key: Default::default(),
+        origin: CertificateOrigin::Acme,
+        valid_from: Timestamp(0),
+        valid_until: Timestamp(900),
+    });
+    apply_all(state, [Command::ChangeCertificates(Box::new(issued))]);
+    assert!(state.acme_names(&config, Timestamp(1)).contains(&last));
+    assert_eq!(ordered(state, "small"), 500);
 }
 
 #[test]

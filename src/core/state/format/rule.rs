@@ -401,11 +401,13 @@ rules! {
         BackfilledParents,
         /// Replacing a failed allocation with another version does not count as a restart.
         RestartsOfOneVersion,
+        /// A restart begins a replica's time of being ready again, also between two ready reports.
+        ReadySinceRestart,
         /// A topic can refuse messages of a full subject, a publish can expect its subject's last
         /// sequence number, and a subscription can start with the last message of each subject.
         SubjectRules,
         /// The refusal of a full topic names the subscription that keeps its messages, or else
-        /// `max_msgs` if that is the limit.
+        /// `max_msgs` if that is the limit. That of a large message names its limit.
         LaggingSubscriptions,
         /// Only a commit with an effect ends a hold or a revert, a run of an earlier commit does not
         /// deploy over a later one, a release counts as healthy by how it was left, and each put of
@@ -420,5 +422,9 @@ rules! {
         ChronosRuns,
         /// A job that is started again makes up for no time of its schedules during its stop.
         StoppedSchedules,
+        /// Each project has a share of the service ports that are chosen.
+        PortShares,
+        /// A request that may only create is refused if its name exists.
+        CreateOnly,
     }
 }

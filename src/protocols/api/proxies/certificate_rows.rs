@@ -12,6 +12,8 @@ use crate::view::time::{Time, age};
 
 /// How long before its expiry a certificate gets a warning.
 const EXPIRY_NOTICE: Millis = Millis::from_secs(14 * 24 * 60 * 60);
+const OVER_LIMIT: &str = "the limit of certificates, or its project's share of that, is reached; use \
+                          a wildcard, or remove unused ones with: orch certificate rm HOST";
 
 pub(super) fn row(one: &Certificate, now: Timestamp) -> CertificateRow {
     CertificateRow {
@@ -69,7 +71,7 @@ pub(super) fn rows(
 ) -> Vec<CertificateRow> {
     let table = state.certificates();
     let exposed = state.acme_candidates();
-    let wanted = acme.map(|config| state.acme_names(config, now)).unwrap_or_default();
+    let demand = acme.map(|config| state.acme_demand(config, now)).unwrap_or_default();
     let lasting: CoveredHosts<'_> = table.all().filter(|one| !is_expiring(one, now)).collect();
     let mut rows = Vec::new();
     for one in table.all() {
@@ -86,7 +88,7 @@ pub(super) fn rows(
         let reason = failure.reason.as_str();
         let mut row = name_row(host, CertificateState::Failed, Some(reason));
         row.again_at = Some(failure.again_at.into());
-        if wanted.contains(host) {
+        if demand.ordered.contains_key(host) {
             row.warnings.push(format!(
                 "the certificate order for {host} failed: {reason}; once that is fixed: orch \
                  certificate retry '{host}'"
@@ -96,8 +98,10 @@ pub(super) fn rows(
     }
     let valid: CoveredHosts<'_> = table.all().filter(|one| now < one.valid_until).collect();
     for host in exposed.into_iter().filter(|host| table.failure(host).is_none()) {
-        if wanted.contains(host) && table.is_waiting(host, now) {
+        if demand.ordered.contains_key(host) && table.is_waiting(host, now) {
             rows.push(name_row(host, CertificateState::Waiting, None));
+        } else if demand.over_limit.contains(host) {
+            rows.push(name_row(host, CertificateState::Skipped, Some(OVER_LIMIT)));
         } else if let Some(why) = acme.and_then(|config| config.exclusion(host))
             && !valid.has(host)
         {

@@ -78,7 +78,7 @@ impl Controller for AcmeClient {
                 }
                 let now = worker.now();
                 let cluster_time = self.consensus.state_time();
-                let wanted = state.acme_names(&self.config, now);
+                let wanted = state.acme_demand(&self.config, now).ordered;
                 for (host, task) in schedule.start(table, &wanted, now, cluster_time, keeps_orders)
                 {
                     let worker = worker.clone();

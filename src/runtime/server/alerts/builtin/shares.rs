@@ -10,12 +10,14 @@ use crate::state::cluster_limits::ClusterLimit;
 
 const REMOVE: &str = "Remove those that are not needed";
 /// Each with the command that lists its rows.
-const TABLES: [(ClusterLimit, &str); 5] = [
+const TABLES: [(ClusterLimit, &str); 7] = [
     (ClusterLimit::Receivers, "orch alert receiver ls"),
     (ClusterLimit::Silences, "orch alert silences"),
     (ClusterLimit::Sources, "orch source ls"),
     (ClusterLimit::Frameworks, "orch status"),
     (ClusterLimit::Bindings, "orch role ls"),
+    (ClusterLimit::ServicePorts, "orch status"),
+    (ClusterLimit::Certificates, "orch certificate ls"),
 ];
 
 pub(super) fn filling_up(input: &RuleInput) -> Vec<Condition> {

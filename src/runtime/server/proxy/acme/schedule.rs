@@ -1,5 +1,5 @@
-//! Decides which host names are worked on: a few at a time, and first those that have waited
-//! longest. Never does I/O.
+//! Decides which host names are worked on: a few at a time. Projects take turns, each with the name
+//! that has waited longest. Never does I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,6 +7,7 @@ use super::renewal::RenewalPlan;
 use crate::limits::ACME_ORDERS_MAX;
 use crate::model::certificate::{AcmeDns, CertificateOrigin};
 use crate::model::expose::HostPattern;
+use crate::model::name::ProjectName;
 use crate::model::time::Timestamp;
 use crate::state::certificates::CertificateTable;
 
@@ -39,7 +40,7 @@ impl AcmeSchedule {
     pub(super) fn start(
         &mut self,
         table: &CertificateTable,
-        wanted: &BTreeSet<&HostPattern>,
+        wanted: &BTreeMap<&HostPattern, &ProjectName>,
         now: Timestamp,
         cluster_time: Timestamp,
         can_cancel: bool,
@@ -48,7 +49,7 @@ impl AcmeSchedule {
         let waited = std::mem::take(&mut self.waiting);
         let mut due = BTreeSet::new();
         let mut checks = Vec::new();
-        for &host in wanted.iter().filter(|host| !self.running.contains(**host)) {
+        for (&host, &project) in wanted.iter().filter(|(host, _)| !self.running.contains(**host)) {
             let again_at = table.failure(host).map(|failure| failure.again_at);
             let has_begun = again_at.is_some() || table.order(host).is_some();
             if !has_begun && let Some(one) = table.renewable(host) {
@@ -63,7 +64,7 @@ impl AcmeSchedule {
             if again_at.is_none_or(|at| at <= cluster_time) {
                 let since = waited.get(host).copied().or(again_at).unwrap_or(cluster_time);
                 self.waiting.insert(host.clone(), since);
-                due.insert((since, host));
+                due.insert((since, host, project));
             }
         }
         let begun = table.failures().map(|one| &one.host).chain(table.orders().map(|one| one.0));
@@ -77,8 +78,18 @@ impl AcmeSchedule {
             .filter(|one| one.origin == CertificateOrigin::Acme && one.valid_until <= now)
             .filter_map(|one| Some((one.hosts.first()?, AcmeTask::Remove)));
         let unwanted =
-            cancelled.into_iter().chain(expired).filter(|(host, _)| !wanted.contains(host));
-        let orders = due.into_iter().map(|(_, host)| (host, AcmeTask::Order));
+            cancelled.into_iter().chain(expired).filter(|(host, _)| !wanted.contains_key(host));
+        let mut turns = BTreeMap::<&ProjectName, usize>::new();
+        let mut next_turn = |project| {
+            let turn = turns.entry(project).or_default();
+            *turn += 1;
+            *turn
+        };
+        for project in self.running.iter().filter_map(|host| wanted.get(host).copied()) {
+            next_turn(project);
+        }
+        let due = due.into_iter().map(|(since, host, project)| (next_turn(project), since, host));
+        let orders = BTreeSet::from_iter(due).into_iter().map(|(.., host)| (host, AcmeTask::Order));
         let mut started = Vec::new();
         for (host, task) in unwanted.chain(orders).chain(checks) {
             if self.running.len() < ACME_ORDERS_MAX
@@ -112,6 +123,13 @@ mod tests {
     use super::*;
     use crate::model::certificate::{Certificate, DnsWebhook};
 
+    fn of_project<'a>(
+        project: &'a ProjectName,
+        hosts: &'a [HostPattern],
+    ) -> BTreeMap<&'a HostPattern, &'a ProjectName> {
+        hosts.iter().map(|host| (host, project)).collect()
+    }
+
     fn certificate(host: &str) -> Certificate {
         Certificate {
             hosts: vec![host.parse().unwrap()],
@@ -127,7 +145,8 @@ mod tests {
     fn slow_names_do_not_starve_later_ones() {
         let hosts = ["a", "b", "c", "d", "zebra"].map(|host| host.parse::<HostPattern>().unwrap());
         let table = CertificateTable::default();
-        let wanted = BTreeSet::from_iter(&hosts);
+        let project = ProjectName::default();
+        let wanted = of_project(&project, &hosts);
         let mut schedule = AcmeSchedule::default();
         let start = |schedule: &mut AcmeSchedule, at| -> Vec<HostPattern> {
             let tasks = schedule.start(&table, &wanted, Timestamp(at), Timestamp(at), true);
@@ -137,6 +156,20 @@ mod tests {
         assert!(start(&mut schedule, 2).is_empty());
         schedule.finish(hosts[0].clone(), None);
         assert_eq!(start(&mut schedule, 3), hosts[4..]);
+    }
+
+    #[test]
+    fn many_names_of_one_project_do_not_delay_another() {
+        let hosts = ["a", "b", "c", "d", "e", "z"].map(|host| host.parse::<HostPattern>().unwrap());
+        let [big, small] = ["big", "small"].map(|name| name.parse::<ProjectName>().unwrap());
+        let table = CertificateTable::default();
+        let mut wanted = of_project(&big, &hosts[..5]);
+        let mut schedule = AcmeSchedule::default();
+        schedule.start(&table, &wanted, Timestamp(1), Timestamp(1), true);
+        wanted.insert(&hosts[5], &small);
+        schedule.finish(hosts[0].clone(), None);
+        let started = schedule.start(&table, &wanted, Timestamp(2), Timestamp(2), true);
+        assert_eq!(started, [(hosts[5].clone(), AcmeTask::Order)]);
     }
 
     #[test]
@@ -150,7 +183,8 @@ mod tests {
             ..AcmeDns::default()
         });
         let start = |schedule: &mut AcmeSchedule, hosts: &[HostPattern]| -> Vec<HostPattern> {
-            let wanted = BTreeSet::from_iter(hosts);
+            let project = ProjectName::default();
+            let wanted = of_project(&project, hosts);
             let tasks = schedule.start(&table, &wanted, Timestamp(1), Timestamp(1), true);
             tasks.into_iter().map(|(host, _)| host).collect()
         };
@@ -164,7 +198,8 @@ mod tests {
         let one = certificate("a.example");
         let table = CertificateTable::from_iter([one.clone()]);
         let task = |hosts: &[HostPattern], at| {
-            let wanted = BTreeSet::from_iter(hosts);
+            let project = ProjectName::default();
+            let wanted = of_project(&project, hosts);
             let at = Timestamp(at);
             AcmeSchedule::default().start(&table, &wanted, at, at, true).pop().map(|one| one.1)
         };
