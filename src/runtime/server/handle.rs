@@ -1,5 +1,6 @@
 //! The interface of this module: starts it, opens sessions, reads usage.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
@@ -20,8 +21,7 @@ use crate::leader::offers::OfferExchange;
 use crate::leader::planners::PlanningLoop;
 use crate::leader::rebalance::Rebalancer;
 use crate::limits::{
-    HUB_QUEUE_MAX, REPORTS_PER_PROPOSAL_MAX, RPC_MESSAGE_BYTES_MAX, SERVER_SESSIONS_MAX,
-    USAGE_BYTES_MAX,
+    HUB_QUEUE_MAX, REPORTS_PER_PROPOSAL_MAX, RPC_MESSAGE_BYTES_MAX, USAGE_BYTES_MAX,
 };
 use crate::model::name::NodeName;
 pub use crate::model::server::Config;
@@ -31,6 +31,7 @@ use crate::operation::OperationDriver;
 use crate::policies::scans::ImageScans;
 use crate::rpc::v1;
 use crate::rpc::v1::agents_server::AgentsServer;
+use crate::slots::SharedSlots;
 use crate::topics::Broker;
 use crate::volumes::{DrainSurveys, VolumeListings, VolumeMoves};
 
@@ -59,8 +60,10 @@ pub(super) struct Inner {
     pub(super) fetched: mpsc::Sender<ImageFetchResult>,
     /// The same answers, for moves of volumes.
     pub(super) fetch_results: tokio::sync::broadcast::Sender<ImageFetchResult>,
-    /// The limit on sessions through this server.
-    pub(super) sessions: Arc<Semaphore>,
+    /// The sessions through this server.
+    pub(super) sessions: SharedSlots,
+    /// Those with the agents that are connected to it.
+    pub(super) node_sessions: parking_lot::Mutex<BTreeMap<NodeName, SharedSlots>>,
     supervisor: Supervisor,
     topics: Broker,
     offers: OfferExchange,
@@ -112,7 +115,6 @@ pub fn start(
     });
     supervisor.spawn(LeaderLog { consensus: consensus.clone(), leadership: leadership.clone() });
     supervisor.spawn(ImageScans(consensus.clone()));
-    let sessions = Arc::new(Semaphore::new(SERVER_SESSIONS_MAX));
     let inner = Arc::new(Inner {
         topics: Broker::start(consensus.clone(), &supervisor, stop.clone()),
         consensus,
@@ -125,7 +127,8 @@ pub fn start(
         peers,
         fetched,
         fetch_results: tokio::sync::broadcast::Sender::new(16),
-        sessions,
+        sessions: SharedSlots::default(),
+        node_sessions: parking_lot::Mutex::default(),
         supervisor,
         offers,
         busy_at,

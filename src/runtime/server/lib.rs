@@ -41,6 +41,7 @@ pub mod proxy;
 mod runs;
 pub mod secrets;
 mod silent;
+pub mod slots;
 mod source_remote;
 mod sources;
 #[cfg(test)]

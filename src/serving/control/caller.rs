@@ -45,6 +45,8 @@ pub struct Caller {
     pub trace: Option<RequestTrace>,
     /// Whether its next request may bring the migration of the jobs that this one submits.
     pub may_send_migration: bool,
+    /// Whether its request may only create: it has `If-None-Match: *`.
+    pub only_new: bool,
     /// Whether the cluster has [`Rule::FinerPermissions`], without which no custom role can have them.
     has_finer_permissions: bool,
     name: String,
@@ -133,6 +135,7 @@ impl Caller {
             audit: AuditRecord::default(),
             trace: None,
             may_send_migration: false,
+            only_new: false,
             has_finer_permissions: true,
             name,
         }
@@ -224,6 +227,18 @@ impl Caller {
     pub fn projects(&self) -> BTreeSet<&ProjectName> {
         let bound = self.granted.iter().filter_map(|one| one.binding.project.as_ref());
         self.roles.iter().flat_map(Memberships::keys).chain(bound).collect()
+    }
+
+    /// The project for whose share its streams count; none if it has a role in the whole cluster.
+    /// Bindings come last, since the administrator of any project can add one.
+    pub(crate) fn charged_project(&self) -> Option<&ProjectName> {
+        let Ok(Some(token)) = self.token() else { return None };
+        let mut bound = self.granted.iter().map(|one| one.binding.project.as_ref());
+        if token.project.is_some() || token.role.is_some() || bound.clone().any(|one| one.is_none())
+        {
+            return token.project.as_ref();
+        }
+        self.roles.iter().flat_map(Memberships::keys).next().or_else(|| bound.next().flatten())
     }
 
     /// The names of the roles that it has in a project.

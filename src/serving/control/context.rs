@@ -34,6 +34,7 @@ use crate::model::name::ProjectName;
 use crate::observe::metrics::Metrics;
 use crate::server::issuers::Issuers;
 use crate::server::secrets::vault::Vault;
+use crate::server::slots::{SharedSlot, SharedSlots};
 use crate::server::topics::Broker;
 use crate::server::{
     ArtifactStore, MetricsStore, OfferExchange, ProxyReports, Tracer, UploadError, relay_upload,
@@ -125,6 +126,8 @@ pub struct ContextParts {
     pub work: WorkQueues,
     /// Limits the open streams.
     pub streams: Arc<Semaphore>,
+    /// Those of callers with a token, by project.
+    pub stream_shares: SharedSlots,
 }
 
 impl ContextParts {
@@ -160,6 +163,7 @@ impl ContextParts {
             security: None,
             audit: None,
             streams,
+            stream_shares: SharedSlots::default(),
         }
     }
 }
@@ -248,12 +252,12 @@ impl Context {
             None => command.into(),
         };
         let mut state = self.consensus.views().borrow().state.clone();
-        if request.command.format() > state.format() {
+        if request.command.format() > state.format() || state.needs_bounds_check(&request.command) {
             // After a restart, this server may not have applied the cluster's format yet.
             state = self.newest().await?.state;
         }
         let mut request = if state.needs_bounds_check(&request.command) {
-            let state = self.newest().await?.state;
+            let state = state.clone();
             blocking(self, move || state.check_bounds(&request).map(|()| request)).await??
         } else {
             request
@@ -262,6 +266,7 @@ impl Context {
             request.by = Some(caller.name().to_owned());
         }
         request.holds_versions = caller.may_send_migration;
+        request.only_new = caller.only_new;
         if !request.command.standing_orders().is_empty() {
             request.author = Some(Arc::new(RequestAuthor { token: caller.author(), takes_over }));
         }
@@ -377,8 +382,24 @@ impl Context {
                 ),
             ));
         };
+        let share = self.security.is_some().then(|| self.stream_share(caller)).transpose()?;
         self.metrics.api_event_streams.inc();
-        Ok(StreamSlot { metrics: self.metrics.clone(), _permit: permit, _rate_permit: held })
+        let metrics = self.metrics.clone();
+        Ok(StreamSlot { metrics, _permit: permit, _rate_permit: held, _share: share })
+    }
+
+    fn stream_share(&self, caller: &Caller) -> Result<SharedSlot, Problem> {
+        let state = self.consensus.views().borrow().state.clone();
+        let project = caller.charged_project();
+        self.stream_shares.take(&state, project, API_STREAMS_MAX).ok_or_else(|| {
+            let owner =
+                project.map_or("the cluster itself".into(), |name| format!("project {name}"));
+            let detail = format!(
+                "this server is close to its limit of {API_STREAMS_MAX} open streams, and {owner} \
+                 has used its share; close some, or try another server"
+            );
+            Problem::unavailable("too_many_streams", detail)
+        })
     }
 }
 
@@ -394,6 +415,7 @@ pub struct StreamSlot {
     metrics: Metrics,
     _permit: OwnedSemaphorePermit,
     _rate_permit: Option<RatePermit>,
+    _share: Option<SharedSlot>,
 }
 
 impl Drop for StreamSlot {

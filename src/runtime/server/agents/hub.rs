@@ -2,12 +2,11 @@
 //! being opened. Follows the state's events and sends each agent its changes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use imbl::OrdMap;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
@@ -22,7 +21,6 @@ use crate::clock::SharedClock;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
 use crate::consensus::{Consensus, Leadership, View};
 use crate::handle::Config;
-use crate::limits::AGENT_SESSIONS_MAX;
 use crate::model::name::{AllocId, NodeName};
 use crate::model::node::NodeState;
 use crate::observe::metrics::Metrics;
@@ -52,6 +50,8 @@ pub(crate) struct LastHeartbeat {
 pub(crate) struct AgentPeer {
     pub(crate) last_heartbeat: watch::Receiver<LastHeartbeat>,
     pub(crate) connected: bool,
+    /// The number of its last stream, unless that is its first with this leader. They only grow.
+    pub(crate) reconnection: Option<u64>,
 }
 
 /// All such nodes; published by the hub for planners and the API.
@@ -79,8 +79,6 @@ pub(crate) struct RegisteredAgent {
 #[derive(Debug)]
 pub(crate) struct SessionTicket {
     pub(crate) arrival: oneshot::Receiver<AgentSessionEnd>,
-    /// Counts towards the limit while the session is open.
-    pub(crate) permit: OwnedSemaphorePermit,
 }
 
 /// An agent's answer about the images of a replacement, for the planners.
@@ -123,7 +121,6 @@ struct AgentStream {
     changed: Vec<AllocId>,
     /// Whether `changed` may be incomplete.
     has_missed_events: bool,
-    sessions: Arc<Semaphore>,
 }
 
 impl AgentStream {
@@ -513,14 +510,17 @@ impl AgentHub {
             recovery: view.state.recovery_number(),
             network_range: if is_in_effect { range.to_string() } else { String::new() },
         };
-        let peer = AgentPeer { last_heartbeat: attach.last_heartbeat.clone(), connected: true };
+        let peer = AgentPeer {
+            last_heartbeat: attach.last_heartbeat.clone(),
+            connected: true,
+            reconnection: self.peers.borrow().contains_key(&node).then_some(id),
+        };
         let agent_stream = AgentStream {
             id,
             agent: attach,
             assignments: SentAssignments::new(self.config.traces),
             changed: Vec::new(),
             has_missed_events: false,
-            sessions: Arc::new(Semaphore::new(AGENT_SESSIONS_MAX)),
         };
         // The queue is empty, so the message fits.
         agent_stream.send(Message::Welcome(welcome));
@@ -542,9 +542,6 @@ impl AgentHub {
         let Some(agent_stream) = self.streams.get(&node) else {
             return Err(SessionError::NotConnected { node });
         };
-        let Ok(permit) = agent_stream.sessions.clone().try_acquire_owned() else {
-            return Err(SessionError::TooMany { node, max: AGENT_SESSIONS_MAX });
-        };
         // Removes requests that were given up.
         self.waiting.retain(|_, waiting| !waiting.arrival.is_closed());
         let session = self.clock.random();
@@ -555,7 +552,7 @@ impl AgentHub {
         }
         let (sender, arrival) = oneshot::channel();
         self.waiting.insert(session, PendingSession { node, arrival: sender });
-        Ok(SessionTicket { arrival, permit })
+        Ok(SessionTicket { arrival })
     }
 
     /// Asks an agent to fetch images. If it is not connected, it is asked again later.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{Stream, StreamExt};
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::{Code, Status, Streaming};
@@ -14,7 +14,9 @@ use super::hub::HubEvent;
 use super::validate;
 use crate::consensus::Consensus;
 use crate::handle::Inner;
-use crate::limits::{RPC_MESSAGE_BYTES_MAX, SERVER_SESSIONS_MAX, SESSION_QUEUE_MAX};
+use crate::limits::{
+    AGENT_SESSIONS_MAX, RPC_MESSAGE_BYTES_MAX, SERVER_SESSIONS_MAX, SESSION_QUEUE_MAX,
+};
 use crate::model::name::{AllocId, NodeName};
 use crate::model::node::NodeState;
 use crate::model::server::Server;
@@ -23,6 +25,7 @@ use crate::rpc::AgentErrorCode;
 use crate::rpc::v1;
 use crate::rpc::v1::agents_client::AgentsClient;
 use crate::rpc::v1::session_frame::Frame;
+use crate::slots::{SharedSlot, SharedSlots};
 
 /// Added to the leader's own timeout while waiting for its answer.
 const RELAY_GRACE: Duration = Duration::from_secs(1);
@@ -63,14 +66,20 @@ pub enum SessionError {
     #[error("the agent of node {node} did not answer in time; try again")]
     TooSlow { node: NodeName },
     /// Too many sessions are open with the node.
-    #[error("node {node} has {max} open sessions, the limit; close one first")]
+    #[error(
+        "node {node} has reached its limit of {max} open sessions, or the project its share of them; \
+         close one first"
+    )]
     TooMany {
         node: NodeName,
         /// The limit.
         max: usize,
     },
     /// Too many sessions are open through this server.
-    #[error("this server has {SERVER_SESSIONS_MAX} open sessions, the limit; try another server")]
+    #[error(
+        "this server has reached its limit of {SERVER_SESSIONS_MAX} open sessions, or the project its \
+         share of them; try another server"
+    )]
     Busy,
     /// No leader responded in time, or it could not open the session.
     #[error("{0}")]
@@ -224,7 +233,7 @@ impl Inner {
             }
             Some(_) => {}
         }
-        let here = self.session_permit()?;
+        let here = (self.server_slot(id)?, self.node_slot(&node, id)?);
         let stopping = || SessionError::Unavailable("this server is stopping".into());
         let deadline = Instant::now() + self.config.session_open.as_duration();
         self.wait_for_agent(&node, deadline).await;
@@ -240,7 +249,7 @@ impl Inner {
             Ok(Err(_)) => return Err(SessionError::NotConnected { node }),
             Err(_) => return Err(SessionError::TooSlow { node }),
         };
-        let held = (here, ticket.permit, over);
+        let held = (here, over);
         let from = self.pump(inbound, node, held);
         Ok(SessionChannels { to, from })
     }
@@ -256,8 +265,21 @@ impl Inner {
         }
     }
 
-    fn session_permit(&self) -> Result<OwnedSemaphorePermit, SessionError> {
-        self.sessions.clone().try_acquire_owned().map_err(|_| SessionError::Busy)
+    fn server_slot(&self, alloc: AllocId) -> Result<SharedSlot, SessionError> {
+        self.take_slot(&self.sessions, alloc, SERVER_SESSIONS_MAX).ok_or(SessionError::Busy)
+    }
+
+    fn node_slot(&self, node: &NodeName, alloc: AllocId) -> Result<SharedSlot, SessionError> {
+        let mut nodes = self.node_sessions.lock();
+        nodes.retain(|_, slots| !slots.is_unused());
+        self.take_slot(nodes.entry(node.clone()).or_default(), alloc, AGENT_SESSIONS_MAX)
+            .ok_or_else(|| SessionError::TooMany { node: node.clone(), max: AGENT_SESSIONS_MAX })
+    }
+
+    /// A session counts for the project of its allocation, or else for the cluster itself.
+    fn take_slot(&self, slots: &SharedSlots, alloc: AllocId, max: usize) -> Option<SharedSlot> {
+        let state = self.consensus.views().borrow().state.clone();
+        slots.take(&state, state.alloc(alloc).map(|alloc| &alloc.job.project), max)
     }
 
     async fn relay_to(
@@ -266,7 +288,7 @@ impl Inner {
         node: &NodeName,
         request: v1::SessionRequest,
     ) -> Result<SessionChannels, RelayError> {
-        let here = self.session_permit().map_err(RelayError::Final)?;
+        let here = self.server_slot(AllocId(request.alloc)).map_err(RelayError::Final)?;
         let unreachable = |error: &dyn std::fmt::Display| {
             RelayError::TryAnother(format!(
                 "server {} at {} can't be reached: {error}",
