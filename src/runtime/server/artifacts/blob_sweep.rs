@@ -100,9 +100,8 @@ fn may_have_been_restored(state: &State, after: Option<u64>) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::super::store::tests::{blob_id, put};
+    use super::super::store::tests::{blob_id, put, store_in};
     use super::*;
-    use crate::env::Env;
     use crate::model::time::Timestamp;
     use crate::state::format::Rule;
     use crate::state::{Command, ImageChange, RestoreOptions};
@@ -151,7 +150,7 @@ mod tests {
     #[tokio::test]
     async fn a_corrupt_blob_is_noticed_without_a_reader() {
         let dir = tempfile::tempdir().unwrap();
-        let store = Arc::new(LocalFileStore::new(dir.path(), &Env::machine()));
+        let store = Arc::new(store_in(dir.path()));
         let id = blob_id("shop", b"a");
         put(&store, &id.file(), b"abc", 0);
         std::fs::write(store.path(&id.file(), ""), "abd").unwrap();

@@ -8,6 +8,7 @@
 mod blob_sweep;
 mod blobs;
 mod checkout;
+mod disk_shares;
 mod peers;
 mod transfer;
 mod reader;
@@ -47,7 +48,9 @@ impl ArtifactStore {
     /// Keeps files below the server's data directory, and repairs them.
     pub fn start(vault: Vault, data_dir: &Path, supervisor: &Supervisor) -> Self {
         let consensus = vault.consensus().clone();
-        let store = LocalFileStore::new(data_dir, consensus.env());
+        let views = consensus.views();
+        let state = Box::new(move || views.borrow().state.clone());
+        let store = LocalFileStore::new(data_dir, consensus.env(), state);
         let this = Self {
             consensus,
             store: Arc::new(store),

@@ -9,6 +9,7 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
@@ -17,6 +18,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
+use super::disk_shares::{DiskShares, StateSource};
 use crate::env::archive::checksum::ChecksumWriter;
 use crate::env::disk::{self, SharedFileSystems};
 use crate::env::{Env, Offload};
@@ -56,6 +58,13 @@ impl FileId {
         let named = message.run.parse().ok().zip(message.file.as_ref());
         let (run, file) = named.ok_or_else(|| Status::invalid_argument("no file is named"))?;
         StepFile::new(run, file).map(Self::Step)
+    }
+
+    fn project(&self) -> &ProjectName {
+        match self {
+            Self::Step(file) => &file.run.job.project,
+            Self::Blob(blob) => &blob.project,
+        }
     }
 
     pub(super) fn to_message(&self) -> v1::StoredFile {
@@ -176,6 +185,7 @@ pub(super) struct LocalFileStore {
     runs_dir: PathBuf,
     blobs_dir: PathBuf,
     file_systems: SharedFileSystems,
+    shares: Arc<DiskShares>,
     /// Where its methods are to be called.
     pub(super) offload: Offload,
     /// Starts the names of this process's partial files; all others are stale.
@@ -192,10 +202,13 @@ pub(super) struct LocalFileStore {
 }
 
 impl LocalFileStore {
-    pub(super) fn new(data_dir: &Path, env: &Env) -> Self {
+    pub(super) fn new(data_dir: &Path, env: &Env, state: StateSource) -> Self {
+        let runs_dir = data_dir.join("files");
+        let blobs_dir = data_dir.join("pushed-images");
         Self {
-            runs_dir: data_dir.join("files"),
-            blobs_dir: data_dir.join("pushed-images"),
+            shares: Arc::new(DiskShares::new([runs_dir.clone(), blobs_dir.clone()], state)),
+            runs_dir,
+            blobs_dir,
             file_systems: env.file_systems.clone(),
             offload: env.offload,
             partial_prefix: format!("{}-", env.clock.now().0),
@@ -308,10 +321,15 @@ impl LocalFileStore {
         self.receiving.notify_one();
         let file = self.temporary(&dir).map_err(disk_error)?;
         drop(names);
-        let file_systems = self.file_systems.clone();
-        let partial =
-            PartialFile { writer: ChecksumWriter::new(file), synced: 0, dir, file_systems };
-        partial.check_reserve(size)?;
+        let partial = PartialFile {
+            writer: ChecksumWriter::new(file),
+            synced: 0,
+            dir,
+            project: id.project().clone(),
+            file_systems: self.file_systems.clone(),
+            shares: self.shares.clone(),
+        };
+        partial.check_space(size)?;
         Ok(partial)
     }
 
@@ -452,12 +470,14 @@ pub(super) struct PartialFile {
     writer: ChecksumWriter<NamedTempFile>,
     synced: u64,
     dir: PathBuf,
+    project: ProjectName,
     file_systems: SharedFileSystems,
+    shares: Arc<DiskShares>,
 }
 
 impl PartialFile {
     /// Asks the file system each time, since other files grow too.
-    fn check_reserve(&self, more: u64) -> Result<(), Status> {
+    fn check_space(&self, more: u64) -> Result<(), Status> {
         let available = self.file_systems.available_bytes(&self.dir).map_err(disk_error)?;
         if available < DISK_RESERVE_BYTES.saturating_add(more) {
             // Without the free space, from which a project could learn of the pushes of others.
@@ -466,7 +486,7 @@ impl PartialFile {
                 DISK_RESERVE_BYTES >> 30
             )));
         }
-        Ok(())
+        self.shares.check(&self.project, more, available - DISK_RESERVE_BYTES)
     }
 
     pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), Status> {
@@ -475,8 +495,9 @@ impl PartialFile {
             let max = KEPT_FILE_BYTES_MAX >> 30;
             return Err(Status::invalid_argument(format!("a step can keep at most {max} GiB")));
         }
-        self.check_reserve(bytes.len() as u64)?;
+        self.check_space(bytes.len() as u64)?;
         self.writer.write_all(bytes).map_err(disk_error)?;
+        self.shares.add(&self.project, bytes.len() as u64);
         if size - self.synced >= SYNC_BYTES {
             self.writer.get_ref().as_file().sync_data().map_err(disk_error)?;
             self.synced = size;
@@ -519,6 +540,10 @@ pub(super) fn disk_error(error: io::Error) -> Status {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
+
+    pub(in crate::artifacts) fn store_in(dir: &Path) -> LocalFileStore {
+        LocalFileStore::new(dir, &Env::machine(), Box::new(Arc::default))
+    }
 
     pub(in crate::artifacts) fn file_id(kind: &'static str) -> FileId {
         FileId::Step(StepFile { run: "shop/release.12".parse().unwrap(), alloc: AllocId(2), kind })
@@ -571,7 +596,7 @@ pub(super) mod tests {
     #[test]
     fn simultaneous_uploads_do_not_mix_and_the_newest_version_stays() {
         let dir = tempfile::tempdir().unwrap();
-        let store = LocalFileStore::new(dir.path(), &Env::machine());
+        let store = store_in(dir.path());
         let uploads = [(ARTIFACTS, 1, "a"), ("checkpoint", 2, "new"), ("checkpoint", 1, "old")];
         let mut partials = uploads.map(|(kind, ..)| store.create(&file_id(kind), 0).unwrap());
         for (partial, (.., text)) in partials.iter_mut().zip(uploads) {
@@ -589,8 +614,8 @@ pub(super) mod tests {
     #[test]
     fn simultaneous_uploads_stop_at_the_reserve_of_the_disk() {
         let dir = tempfile::tempdir().unwrap();
-        let env = Env { file_systems: std::sync::Arc::new(SmallDisk(100)), ..Env::machine() };
-        let store = LocalFileStore::new(dir.path(), &env);
+        let env = Env { file_systems: Arc::new(SmallDisk(100)), ..Env::machine() };
+        let store = LocalFileStore::new(dir.path(), &env, Box::new(Arc::default));
         for id in [file_id(ARTIFACTS), blob_id("shop", b"a").file()] {
             let error = store.create(&id, 101).err().unwrap();
             assert_eq!(error.code(), Code::ResourceExhausted);
@@ -608,7 +633,7 @@ pub(super) mod tests {
     #[test]
     fn projects_share_no_blob_and_one_without_a_checksum_is_not_served() {
         let dir = tempfile::tempdir().unwrap();
-        let store = LocalFileStore::new(dir.path(), &Env::machine());
+        let store = store_in(dir.path());
         let id = blob_id("shop", b"a").file();
         assert_eq!(FileId::from_message(&id.to_message()).unwrap(), id);
         put(&store, &id, b"abc", 0);
@@ -624,7 +649,7 @@ pub(super) mod tests {
     #[test]
     fn a_sweep_keeps_a_blob_that_was_uploaded_meanwhile() {
         let dir = tempfile::tempdir().unwrap();
-        let store = LocalFileStore::new(dir.path(), &Env::machine());
+        let store = store_in(dir.path());
         let id = blob_id("shop", b"a");
         put(&store, &id.file(), b"abc", 0);
         assert_eq!(store.list_blobs(), BTreeSet::from([id.clone()]));
@@ -639,7 +664,7 @@ pub(super) mod tests {
     #[test]
     fn a_file_with_another_checksum_never_gets_its_name() {
         let dir = tempfile::tempdir().unwrap();
-        let store = LocalFileStore::new(dir.path(), &Env::machine());
+        let store = store_in(dir.path());
         let id = file_id(ARTIFACTS);
         let header = v1::FileHeader { sha256: vec![0; 32].into(), ..Default::default() };
         let error = store.commit(&id, store.create(&id, 0).unwrap(), &header).unwrap_err();
@@ -650,7 +675,7 @@ pub(super) mod tests {
     #[test]
     fn a_sweep_removes_stale_partial_files_and_expired_runs() {
         let dir = tempfile::tempdir().unwrap();
-        let store = LocalFileStore::new(dir.path(), &Env::machine());
+        let store = store_in(dir.path());
         let id = file_id(ARTIFACTS);
         assert!(store.is_empty());
         put(&store, &id, b"abc", 1);

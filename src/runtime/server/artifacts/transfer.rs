@@ -313,9 +313,8 @@ mod tests {
     use std::fs;
 
     use super::super::store::ARTIFACTS;
-    use super::super::store::tests::{blob_id, file_id, put};
+    use super::super::store::tests::{blob_id, file_id, put, store_in};
     use super::*;
-    use crate::env::Env;
 
     async fn read(store: &Arc<LocalFileStore>, selection: ReadSelection) -> Result<Vec<u8>, Code> {
         let read = async {
@@ -329,7 +328,7 @@ mod tests {
     #[tokio::test]
     async fn a_corrupt_copy_is_never_served_and_one_without_a_checksum_is() {
         let dir = tempfile::tempdir().unwrap();
-        let store = Arc::new(LocalFileStore::new(dir.path(), &Env::machine()));
+        let store = Arc::new(store_in(dir.path()));
         let id = file_id(ARTIFACTS);
         let path = dir.path().join("files/shop.release.12/a2.artifacts");
         assert_eq!(read(&store, ReadSelection::Archive).await, Err(Code::NotFound));
@@ -353,7 +352,7 @@ mod tests {
     #[tokio::test]
     async fn a_verified_blob_is_read_again_once_it_has_changed() {
         let dir = tempfile::tempdir().unwrap();
-        let store = Arc::new(LocalFileStore::new(dir.path(), &Env::machine()));
+        let store = Arc::new(store_in(dir.path()));
         let ids = [blob_id("shop", b"a").file()];
         let id = &ids[0];
         put(&store, id, b"abc", 0);
@@ -373,7 +372,7 @@ mod tests {
     #[tokio::test]
     async fn a_check_finds_damage_that_has_left_the_times_of_a_verified_blob() {
         let dir = tempfile::tempdir().unwrap();
-        let store = Arc::new(LocalFileStore::new(dir.path(), &Env::machine()));
+        let store = Arc::new(store_in(dir.path()));
         let id = blob_id("shop", b"a").file();
         put(&store, &id, b"abc", 0);
         fs::write(store.path(&id, ""), "abd").unwrap();
@@ -386,7 +385,7 @@ mod tests {
     #[tokio::test]
     async fn a_blob_that_cannot_be_read_is_damaged() {
         let dir = tempfile::tempdir().unwrap();
-        let store = Arc::new(LocalFileStore::new(dir.path(), &Env::machine()));
+        let store = Arc::new(store_in(dir.path()));
         let id = blob_id("shop", b"a").file();
         put(&store, &id, b"abc", 0);
         let header = store.open(&id).unwrap().header;
@@ -400,7 +399,7 @@ mod tests {
     #[tokio::test]
     async fn an_incomplete_upload_leaves_nothing() {
         let dir = tempfile::tempdir().unwrap();
-        let store = Arc::new(LocalFileStore::new(dir.path(), &Env::machine()));
+        let store = Arc::new(store_in(dir.path()));
         for length in [None, Some(3)] {
             let piece = v1::FilePiece { data: "ab".into(), length, header: None };
             let pieces = futures::stream::iter([Ok(piece)]).boxed();

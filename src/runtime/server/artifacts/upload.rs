@@ -298,9 +298,8 @@ mod tests {
     use flate2::Compression;
     use flate2::write::GzEncoder;
 
-    use super::super::store::tests::blob_id;
+    use super::super::store::tests::{blob_id, store_in};
     use super::*;
-    use crate::env::Env;
 
     fn gzip(content: &[u8]) -> Vec<u8> {
         let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
@@ -311,7 +310,7 @@ mod tests {
     /// Uploads `file` as the blob of "content", and checks that nothing is left without a commit.
     async fn upload(file: &[u8], declared: usize, end: Option<io::Error>) -> Result<(), BlobError> {
         let dir = tempfile::tempdir().unwrap();
-        let store = Arc::new(LocalFileStore::new(dir.path(), &Env::machine()));
+        let store = Arc::new(store_in(dir.path()));
         let pieces = file.chunks(3).map(|piece| Ok(Bytes::copy_from_slice(piece)));
         let pieces: Vec<_> = pieces.chain(end.map(Err)).collect();
         let body = futures::stream::iter(pieces).boxed();
@@ -351,7 +350,7 @@ mod tests {
     #[test]
     fn decompression_stops_at_the_limit() {
         let dir = tempfile::tempdir().unwrap();
-        let store = LocalFileStore::new(dir.path(), &Env::machine());
+        let store = store_in(dir.path());
         let content = vec![0; 1 << 20];
         let id = blob_id("shop", &content);
         let writer = |max| BlobWriter::new(id.digest, store.create(&id.file(), 0).unwrap(), max);
