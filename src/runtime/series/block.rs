@@ -5,11 +5,13 @@
 
 #![expect(clippy::disallowed_methods, reason = "a simulated server keeps no measurements")]
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write as _};
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde::de::DeserializeOwned;
@@ -21,6 +23,7 @@ use super::budget::{BudgetError, QueryBudget};
 use super::column;
 use super::disk::sync_directory;
 use super::labels::Labels;
+use super::names::PROJECT;
 use super::points::{Points, Rollup};
 use super::select::SeriesSelection;
 use super::series_set::SeriesSet;
@@ -175,6 +178,7 @@ pub(crate) struct Block {
     chunks: Vec<ChunkMeta>,
     /// Its damage has been logged.
     warned: AtomicBool,
+    project_bytes: OnceLock<BTreeMap<String, u64>>,
 }
 
 /// Why a chunk was not read to its end.
@@ -218,7 +222,26 @@ impl Block {
         }
         let path = path.to_owned();
         let warned = AtomicBool::new(false);
-        Ok(Self { path, span, bytes, file, chunks, warned })
+        Ok(Self { path, span, bytes, file, chunks, warned, project_bytes: OnceLock::new() })
+    }
+
+    /// The bytes of each project, estimated by its part of each chunk's series; empty: hosts. The
+    /// first call reads all labels.
+    pub(crate) fn project_bytes(&self) -> &BTreeMap<String, u64> {
+        self.project_bytes.get_or_init(|| {
+            let mut all = BTreeMap::new();
+            for chunk in &self.chunks {
+                let labels: Vec<Labels> =
+                    self.read_section(chunk.at, chunk.labels).unwrap_or_default();
+                let bytes = u64::from(chunk.labels.packed) + u64::from(chunk.columns.packed);
+                for series in labels.chunk_by(|left, right| left.get(PROJECT) == right.get(PROJECT))
+                {
+                    *all.entry(series[0].get(PROJECT).to_owned()).or_default() +=
+                        (bytes * series.len() as u64).div_ceil(labels.len() as u64);
+                }
+            }
+            all
+        })
     }
 
     fn read_section<T: DeserializeOwned>(&self, at: u64, part: SectionMeta) -> io::Result<T> {

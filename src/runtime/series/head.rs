@@ -211,6 +211,10 @@ impl HeadBlock {
         }
     }
 
+    pub(crate) fn log_bytes(&self) -> u64 {
+        fs::metadata(&self.path).map_or(0, |data| data.len())
+    }
+
     /// Makes what was logged durable.
     pub(crate) fn synced(&self) -> Option<File> {
         self.log.as_ref()?.try_clone().ok()

@@ -27,6 +27,7 @@ mod points;
 pub mod promql;
 pub mod re2;
 pub mod recorded;
+mod retention;
 mod select;
 mod store;
 mod downsample;

@@ -18,6 +18,7 @@ use super::budget::{BudgetError, QueryBudget};
 use super::downsample::downsample;
 use super::head::HeadBlock;
 use super::points::Points;
+use super::retention::{self, Blocks};
 use super::select::SeriesSelection;
 use super::series_set::SeriesSet;
 use crate::limits::{SERIES_AHEAD_MS, SERIES_LATE_MS, SERIES_NUMBERS_MAX};
@@ -81,9 +82,6 @@ pub enum SeriesError {
     #[error(transparent)]
     Budget(#[from] BudgetError),
 }
-
-/// Files by the start of their time; several if some measurements came late.
-type Blocks = BTreeMap<(i64, u32), Arc<Block>>;
 
 /// The samples that a server stores. Clones share them.
 #[derive(Debug, Clone)]
@@ -356,6 +354,10 @@ impl SeriesStore {
                 over > SEAL_DEADLINE_MS
                     || (over > SEAL_IDLE_MS && now - head.last_append > SEAL_IDLE_MS)
             });
+            // Logs also have the series that were dropped, and so no other bound.
+            let logged: u64 = heads.open.values().map(HeadBlock::log_bytes).sum();
+            let largest = heads.open.iter().max_by_key(|(_, head)| head.log_bytes());
+            let due = if logged > self.0.size { due.or(largest) } else { due };
             let Some(key) = due.map(|(key, _)| *key) else { return Ok(()) };
             let Some(head) = heads.open.remove(&key).map(Arc::new) else { return Ok(()) };
             heads.sealing = Some(head.clone());
@@ -413,23 +415,20 @@ impl SeriesStore {
         Ok(())
     }
 
+    /// Works on a copy of the lists, so that no query waits while a block is rewritten.
     fn remove_old(&self, cutoff: impl Fn(i64) -> i64) {
-        let mut blocks = self.0.blocks.lock();
-        for (kind, blocks) in TIERS.iter().zip(blocks.iter_mut()) {
-            let max_bytes = self.0.size / 8 * kind.share;
-            let mut bytes: u64 = blocks.values().map(|block| block.bytes).sum();
-            while let Some(first) = blocks.first_entry() {
-                let block = first.get();
-                if bytes <= max_bytes && block.span.end() > cutoff(kind.retention) {
-                    break;
-                }
-                if let Err(error) = fs::remove_file(&block.path) {
-                    let file = block.path.display();
-                    tracing::warn!(%file, %error, "can't remove old measurements");
-                }
-                bytes -= block.bytes;
-                first.remove();
-            }
+        let mut all = self.0.blocks.lock().clone();
+        for (kind, tier) in TIERS.iter().enumerate() {
+            let mut blocks = std::mem::take(&mut all[kind]);
+            let is_downsampled = |block: &Block| {
+                let mut coarser = TIERS.iter().zip(&all).skip(kind + 1);
+                coarser.any(|(tier, blocks)| {
+                    blocks.contains_key(&(tier.span(block.span.start).start, 0))
+                })
+            };
+            let max_bytes = self.0.size / 8 * tier.share;
+            retention::remove_old(&mut blocks, max_bytes, cutoff(tier.retention), is_downsampled);
+            self.0.blocks.lock()[kind] = blocks;
         }
     }
 }
@@ -535,6 +534,47 @@ mod tests {
         small.tick(end);
         assert!(small.size().bytes <= before / 2);
         assert!(!read(&small, "load", end - DAY / 2, end).is_empty());
+    }
+
+    /// Appends a sample to `count` series of a project, with values that don't compress.
+    fn put_project(store: &SeriesStore, project: &str, count: u64, at: i64) {
+        let mut group = SampleGroup::new([(crate::names::PROJECT, project.to_owned())]);
+        for number in 0..count {
+            let value = (at.unsigned_abs() as f64 + number as f64).sin();
+            group.add_with(project, [("n", number.to_string().as_str())], value);
+        }
+        let batch = SampleBatch { at, groups: vec![group], ..SampleBatch::default() };
+        store.append(&batch, &batch.pack().unwrap(), at).unwrap();
+    }
+
+    #[test]
+    fn a_project_that_fills_the_store_displaces_no_history_of_a_small_one() {
+        let dir = tempfile::tempdir().unwrap();
+        let size = 200_000;
+        let store = SeriesStore::open(dir.path(), size, BEGIN).unwrap();
+        for at in (0..24).map(|hour| BEGIN + hour * HOUR) {
+            put_project(&store, "big", 2000, at);
+            put_project(&store, "small", 1, at);
+            store.tick(at + 2 * HOUR);
+            assert!(store.size().bytes <= size);
+        }
+        assert_eq!(read(&store, "small", BEGIN - 1, BEGIN + DAY).len(), 24);
+        assert!((1..12).contains(&read(&store, "big", BEGIN - 1, BEGIN + DAY).len()));
+    }
+
+    #[test]
+    fn logs_that_exceed_the_size_are_sealed_before_their_hour_ends() {
+        let dir = tempfile::tempdir().unwrap();
+        let size = 100_000;
+        let store = SeriesStore::open(dir.path(), size, BEGIN).unwrap();
+        for at in (0..20).map(|place| BEGIN + place * GRID_MS) {
+            put_project(&store, "big", 2000, at);
+            put_project(&store, "small", 1, at);
+            store.tick(at);
+            let logs = files(&dir.path().join("log")).unwrap();
+            assert!(logs.iter().map(|log| log.metadata().unwrap().len()).sum::<u64>() <= size);
+        }
+        assert_eq!(read(&store, "small", BEGIN - 1, BEGIN + HOUR).len(), 20);
     }
 
     #[test]
