@@ -278,8 +278,10 @@ impl ProjectSettings {
                 if own.is_memory_unset() {
                     own.memory = self.defaults.get(Measure::Memory);
                 }
-                if own.disk_reserved.is_none() {
-                    own.disk = own.disk.or(self.defaults.get(Measure::Disk));
+                if let Some(default) = self.defaults.get(Measure::Disk) {
+                    // No task is without a limit here, whatever its job says.
+                    let reserved = own.disk_reserved.take().unwrap_or(0);
+                    own.disk = own.disk.or(Some(default.max(reserved)));
                 }
             }
         });

@@ -84,11 +84,12 @@ impl State {
         to_stored(job, self.format())
     }
 
-    /// Converts the reservations of disk that this cluster can't store yet.
+    /// Converts the reservations of disk that this cluster can't store yet, or that the default of
+    /// the job's project limits.
     pub fn translate_disk(&self, job: &mut JobSpec) {
-        if !self.has(Rule::ConnectionKeys) && job.has_unlimited_disk() {
-            let project = self.projects.get(&job.project);
-            let default = project.and_then(|own| own.settings.defaults.get(Measure::Disk));
+        let project = self.projects.get(&job.project);
+        let default = project.and_then(|own| own.settings.defaults.get(Measure::Disk));
+        if job.has_unlimited_disk() && (default.is_some() || !self.has(Rule::ConnectionKeys)) {
             job.translate_disk_for_format_4(default);
         }
     }

@@ -23,7 +23,7 @@ use crate::planner::scheduler::{
 use crate::query::allocation::{AllocationEntry, RowBuilder};
 use crate::query::passwords::ReportRedactor;
 use crate::query::sentence::SummaryInput;
-use crate::query::unplaced::{placement_warnings, port_owner};
+use crate::query::unplaced::{companion_warning, placement_warnings, port_owner};
 use crate::query::{allocation, deployment, diff, framework, image, incident, passwords, run};
 use crate::state::format::Rule;
 use crate::state::{Job, JobChange, JobOutcome, State};
@@ -383,6 +383,7 @@ pub fn status(
             .chain(standby(state, id, job))
             .chain(crate::release::warnings(state, id))
             .chain(outdated_nodes(state, job))
+            .chain(companion_warning(state, id, job))
             .chain(crate::network_warnings::of_replicas(state, job.spec()))
             .chain(incident::scrape_warning(state, id, redactor))
             .collect(),
@@ -654,6 +655,7 @@ pub fn warnings(state: &State, spec: &JobSpec) -> Vec<String> {
     warnings.extend(placement_warnings(state, spec));
     warnings.extend(state.inactive_block(&spec.project).map(|why| why.to_string()));
     warnings.extend(above_quota(state, spec));
+    warnings.extend(super::project::limited_disk(state, spec));
     // The runs of a gang talk to each other.
     if matches!(spec.kind, JobKind::Batch { .. })
         && !is_filled

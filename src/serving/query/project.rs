@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use crate::limits::API_PAGE_ROWS_MAX;
-use crate::model::job::JobKind;
+use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{JobId, ProjectName};
 use crate::model::project::Project;
 use crate::model::quota::Measure;
@@ -18,6 +18,20 @@ use crate::view::reason::Render;
 
 /// Maximum number of waiting jobs that are explained, which is expensive. Internal.
 const EXPLAINED_MAX: usize = 50;
+
+/// A warning if the default of its project limits a job with `disk: unlimited`.
+pub(crate) fn limited_disk(state: &State, spec: &JobSpec) -> Option<String> {
+    let project = &spec.project;
+    let default = state.projects().get(project)?.settings.defaults.get(Measure::Disk)?;
+    spec.has_unlimited_disk().then(|| {
+        format!(
+            "job {}: limits.disk: unlimited has no effect, since project {project} has the default \
+             disk={}; a task is stopped above the larger of that and its resources.disk",
+            spec.id(),
+            Measure::Disk.format_amount(default)
+        )
+    })
+}
 
 /// The jobs with replicas or steps that are not placed, with their number.
 fn waiting<'s>(

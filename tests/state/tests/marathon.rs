@@ -159,7 +159,7 @@ fn a_task_of_type_mesos_gets_its_sandbox_without_a_restart() {
 }
 
 #[test]
-fn reserved_disk_gets_no_limit_from_its_project_or_from_an_older_format() {
+fn reserved_disk_is_limited_only_in_a_project_with_a_default() {
     use crate::model::project::SettingsPatch;
     use crate::model::quota::Measure;
     let stored = |format: u32, default: Option<u64>| {
@@ -171,14 +171,17 @@ fn reserved_disk_gets_no_limit_from_its_project_or_from_an_older_format() {
         assert_eq!(codes(&run(&mut state, [Command::RaiseFormat { format }, set])), [None, None]);
         let mut spec = (*service("web", 1)).clone();
         spec.tasks[0].resources.disk_reserved = Some(200);
-        let submit = Command::SubmitJob { spec: state.stored_job(spec).into(), if_version: None };
+        let spec = if format == 5 { spec } else { state.stored_job(spec) };
+        let submit = Command::SubmitJob { spec: spec.into(), if_version: None };
         assert!(submit.format() <= format);
         run(&mut state, [submit]);
         let own = &state.job(&id("web")).unwrap().spec().tasks[0].resources;
         (own.reserved().disk, own.disk)
     };
-    assert_eq!(stored(5, Some(100)), (200, None));
+    assert_eq!(stored(5, None), (200, None));
     assert_eq!(stored(4, None), (0, None));
-    // Format 4 can't exempt a task from the default.
-    assert_eq!(stored(4, Some(100)), (200, Some(200)));
+    for format in [4, 5] {
+        assert_eq!(stored(format, Some(100)), (200, Some(200)));
+        assert_eq!(stored(format, Some(300)), (300, Some(300)));
+    }
 }
