@@ -122,6 +122,54 @@ fn patterns_match_in_containers() {
 }
 
 #[test]
+fn incoming_artifacts_replace_nothing_in_a_volume() {
+    let image = require_image();
+    let mut cluster = Cluster::start(1);
+    let host = cluster.path().join("host");
+    fs::create_dir_all(host.join("tree")).unwrap();
+    let files = ["db", "same", "tree/leaf"];
+    files.iter().for_each(|name| fs::write(host.join(name), "old\n").unwrap());
+    let root = host.to_str().unwrap();
+    cluster.agent("n1", &["--runtime", "auto", "--volume-root", root]);
+    let mounted = |at| format!("image: {image}, volumes: ['{root}:{at}'], run: 'true'");
+    let steps = [
+        ("file", "mkdir data; echo new > data/db", "data", mounted("/data")),
+        ("tree", "echo new > tree", "tree", mounted("/data") + ", working_dir: /data"),
+        ("above", "echo new > srv", "srv", mounted("/srv/data")),
+        (
+            "process",
+            "mkdir data; echo new > data/db",
+            "data/db",
+            format!("volumes: ['{root}:data'], run: 'true'"),
+        ),
+        (
+            "harmless",
+            "mkdir data; echo old > data/same; echo new > data/new",
+            "data",
+            mounted("/data"),
+        ),
+    ];
+    let mut file = "job: flow\nsteps:\n".to_owned();
+    for (name, script, path, keys) in &steps {
+        file += &format!(
+            "  make-{name}: {{ run: '{script}', artifacts: {path} }}\n  \
+             {name}: {{ needs: make-{name}, {keys} }}\n"
+        );
+    }
+    run(&cluster, &file).code(1);
+    let status = ended(&cluster, "flow.1");
+    for name in files {
+        assert_eq!(fs::read_to_string(host.join(name)).ok().as_deref(), Some("old\n"), "{name}");
+    }
+    for name in ["file", "tree", "above"] {
+        assert!(message(&status, name).contains("in the volume at /"), "{status:#}");
+    }
+    assert!(message(&status, "process").contains("leads through the link"), "{status:#}");
+    assert_eq!(step(&status, "harmless")["state"], "succeeded", "{status:#}");
+    assert_eq!(fs::read_to_string(host.join("new")).unwrap(), "new\n");
+}
+
+#[test]
 fn a_corrupt_or_lost_copy_is_replaced_and_any_server_answers() {
     let mut cluster = Cluster::start(3);
     cluster.agent("a1", &["--runtime", "process"]);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bollard::models::ChangeType;
 use bollard::query_parameters::{
     ContainerArchiveInfoOptionsBuilder, DownloadFromContainerOptionsBuilder,
-    UploadToContainerOptionsBuilder,
+    UploadToContainerOptions, UploadToContainerOptionsBuilder,
 };
 use futures::StreamExt as _;
 use tokio::sync::mpsc;
@@ -72,13 +72,14 @@ pub(super) async fn add(
     file: &Path,
 ) -> Result<(), RuntimeError> {
     let into = working_dir(engine, handle).await?;
+    super::overwrites::check(engine, handle, &order.spec, file, Path::new(&into)).await?;
     if order.spec.options.step.checkout {
         give_to_user(engine, handle, file, Path::new(&into)).await?;
     }
     let unreadable =
         |error: std::io::Error| RuntimeError::Failed(format!("{}: {error}", file.display()));
     let opened = tokio::fs::File::open(file).await.map_err(unreadable)?;
-    unpack(engine, handle, &into, opened).await
+    unpack(engine, handle, UploadToContainerOptionsBuilder::new().path(&into).build(), opened).await
 }
 
 /// Makes the container's user the owner of the entries of a tar file, and of their directory unless
@@ -149,20 +150,26 @@ pub(super) async fn read_beginning(
     Ok(archive)
 }
 
+/// The options of an upload into a directory whose entries keep their owners. By default, Podman
+/// gives them to the container's user.
+pub(super) fn keeping_owners(into: &str) -> UploadToContainerOptionsBuilder {
+    UploadToContainerOptionsBuilder::new().path(into).copy_uidgid("false")
+}
+
 /// Unpacks a tar file, which may be compressed, into a directory of a container.
 #[expect(clippy::disallowed_types, reason = "the simulation has its own runtimes")]
 pub(super) async fn unpack(
     engine: &Engine,
     handle: &str,
-    into: &str,
+    options: UploadToContainerOptions,
     file: tokio::fs::File,
 ) -> Result<(), RuntimeError> {
     let chunks = tokio_util::io::ReaderStream::with_capacity(file, SESSION_CHUNK_BYTES);
     let body = bollard::body_try_stream(chunks);
-    let options = UploadToContainerOptionsBuilder::new().path(into).build();
+    let into = options.path.clone();
     let engine = engine.with_timeout(UPLOAD_TIMEOUT);
     let sent = engine.upload_to_container(handle, Some(options), body).await;
-    sent.map_err(|error| failed(into, error))
+    sent.map_err(|error| failed(&into, error))
 }
 
 /// The metadata of a file in a container.

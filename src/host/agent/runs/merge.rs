@@ -121,6 +121,12 @@ fn is_same(
     left: (&MergeInput, &Content),
     right: (&MergeInput, &Content),
 ) -> Result<bool, StepFilesError> {
+    is_same_entry((&left.0.open()?, left.1), (&right.0.open()?, right.1))
+        .map_err(|error| left.0.unreadable(error))
+}
+
+/// Whether two entries, each of its tar file, have the same type and content.
+pub(crate) fn is_same_entry(left: (&File, &Content), right: (&File, &Content)) -> io::Result<bool> {
     let (&Content::File { offset, size }, &Content::File { offset: other, size: other_size }) =
         (left.1, right.1)
     else {
@@ -129,20 +135,16 @@ fn is_same(
     if size != other_size {
         return Ok(false);
     }
-    let files = (left.0.open()?, right.0.open()?);
-    let compare = || -> io::Result<bool> {
-        for at in (0..size).step_by(FILE_CHUNK_BYTES) {
-            let length = (size - at).min(FILE_CHUNK_BYTES as u64) as usize;
-            let mut pieces = (vec![0; length], vec![0; length]);
-            files.0.read_exact_at(&mut pieces.0, offset + at)?;
-            files.1.read_exact_at(&mut pieces.1, other + at)?;
-            if pieces.0 != pieces.1 {
-                return Ok(false);
-            }
+    for at in (0..size).step_by(FILE_CHUNK_BYTES) {
+        let length = (size - at).min(FILE_CHUNK_BYTES as u64) as usize;
+        let mut pieces = (vec![0; length], vec![0; length]);
+        left.0.read_exact_at(&mut pieces.0, offset + at)?;
+        right.0.read_exact_at(&mut pieces.1, other + at)?;
+        if pieces.0 != pieces.1 {
+            return Ok(false);
         }
-        Ok(true)
-    };
-    compare().map_err(|error| left.0.unreadable(error))
+    }
+    Ok(true)
 }
 
 #[cfg(test)]

@@ -21,6 +21,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
+pub(crate) use self::merge::is_same_entry;
 pub use self::outputs::{StepOutputsError, parse_outputs};
 pub(super) use self::step::Step;
 use self::transfer::TransferClient;
