@@ -10,6 +10,7 @@ mod bounds;
 mod budgets;
 mod capabilities;
 mod checks;
+mod creation;
 mod entries;
 mod expose;
 mod formats;

@@ -122,7 +122,8 @@ impl State {
             change.cells = cells;
             change.trace = if change.state.has(Rule::Traces) { request.trace } else { None };
             let orders = change.state.authored_orders(request);
-            let mut reply = change.execute(&request.command);
+            let is_allowed = change.state.check_only_new(request);
+            let mut reply = is_allowed.and_then(|()| change.execute(&request.command));
             if !change.state.has(Rule::RefusalReasons) {
                 reply = reply.map_err(|rejected| Rejected::new(rejected.code, rejected.message));
             }

@@ -72,6 +72,9 @@ pub struct Request {
     /// ignored below format 5.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub holds_versions: bool,
+    /// It is refused if it would replace something; ignored below format 5.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub only_new: bool,
     pub command: Command,
 }
 
@@ -90,6 +93,7 @@ impl From<Command> for Request {
             by: None,
             author: None,
             holds_versions: false,
+            only_new: false,
             command,
         }
     }

@@ -26,6 +26,7 @@ pub mod cluster_limits;
 pub mod codec;
 pub mod command;
 mod cost;
+mod creation;
 pub mod dependencies;
 mod deployments;
 mod endpoints;

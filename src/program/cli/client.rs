@@ -147,6 +147,11 @@ impl ApiCall {
         self
     }
 
+    /// With `only_new`, the server refuses the write if its name exists.
+    pub(super) fn only_new(self, only_new: bool) -> Self {
+        if only_new { self.header("If-None-Match", "*".to_owned()) } else { self }
+    }
+
     pub(super) fn without_timeout(mut self) -> Self {
         self.timeout = None;
         self

@@ -149,7 +149,7 @@ pub(super) async fn write_secret(
     {
         check_password_file(&id, &value, job)?;
     }
-    let written = context.vault.put(&id, &value, caller.name()).await?;
+    let written = context.vault.put(&id, &value, caller.name(), caller.only_new).await?;
     caller.audit.describe(json!({ "version": written.version, "changed": written.changed }));
     let secret = ValueId::Secret(&id);
     let deployments =

@@ -94,7 +94,7 @@ pub(super) async fn copy_secrets(worker: &SourceWorker, source: &Source) -> Resu
         let to = SecretId { project: worker.id.project.clone(), name: from.name.clone() };
         let Ok(newest) = state.secrets().newest(from) else { continue };
         if state.secrets().newest(&to).ok().is_none_or(|own| own.by == by) {
-            vault.put(&to, &vault.open(from, newest).await?, &by).await?;
+            vault.put(&to, &vault.open(from, newest).await?, &by, false).await?;
         }
     }
     Ok(())

@@ -111,7 +111,8 @@ async fn with_caller(
 }
 
 /// Adds the caller to a request, whose connection then ends with that token or one of its roles.
-pub fn set_caller(request: &mut Request, caller: Caller) {
+pub fn set_caller(request: &mut Request, mut caller: Caller) {
+    caller.only_new = request.headers().get(header::IF_NONE_MATCH).is_some_and(|tag| tag == "*");
     if let (CallerIdentity::Token(token), Some(line)) =
         (&caller.identity, request.extensions().get::<Arc<TrackedConnection>>())
     {

@@ -33,8 +33,16 @@ fn create_refuses_what_exists_and_put_does_not() {
         ("zk", "/one", "/one 1".into()),
         ("project", "one", "one".into()),
     ] {
-        orch(&format!("{noun} create {rest}")).ok();
-        orch(&format!("{noun} create {rest}")).code(4).says(&["exists"]);
+        let create = || orch(&format!("{noun} create {rest}"));
+        let mut all = std::thread::scope(|scope| {
+            [(); 4].map(|()| scope.spawn(create)).map(|one| one.join().unwrap())
+        });
+        all.sort_by_key(|output| output.code);
+        let [first, others @ ..] = all;
+        first.ok();
+        for other in others {
+            other.code(4).says(&["exists"]);
+        }
         orch(&format!("{noun} put {rest}")).ok();
         orch(&format!("{noun} list")).ok();
         orch(&format!("{noun} delete {name}")).ok();

@@ -146,7 +146,9 @@ async fn put(args: PutArgs, context: &Context) -> Result<(), Failure> {
         Ok(all.items.iter().any(|row| row.name == name.as_str()))
     };
     check_new(format!("issuer {name}"), exists, context).await?;
-    let call = ApiCall::new(Method::PUT, ["issuers", name.as_str()]).json(&settings)?;
+    let call = ApiCall::new(Method::PUT, ["issuers", name.as_str()])
+        .only_new(context.only_new)
+        .json(&settings)?;
     let row: IssuerRow = context.client.json(call).await?;
     context.output.value(&row, || format!("{name} written, for {}", purposes(&row.settings)))?;
     note(&format!("Give its users roles with: orch role bind ROLE group:{name}/GROUP"));

@@ -106,6 +106,7 @@ impl PolicyFile {
             check_new(format!("policy {}", policy.name), exists, context).await?;
         }
         Ok(ApiCall::new(Method::POST, [route])
+            .only_new(context.only_new)
             .query(&self.whose.query())
             .body(text, format.content_type()))
     }

@@ -78,7 +78,9 @@ pub(crate) async fn run(args: RoleArgs, context: &Context) -> Outcome {
             };
             check_new(format!("role {role}"), exists, context).await?;
             let request = RoleRequest { rules: rules.iter().map(RoleRule::to_string).collect() };
-            let call = ApiCall::new(Method::PUT, ["roles", role.as_str()]).json(&request)?;
+            let call = ApiCall::new(Method::PUT, ["roles", role.as_str()])
+                .only_new(context.only_new)
+                .json(&request)?;
             context.client.send(call).await?;
             let rules = request.rules.join(" ");
             output.value(&json!({ "written": role }), || format!("{role} allows {rules}"))?;

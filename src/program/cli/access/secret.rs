@@ -111,7 +111,7 @@ pub(crate) async fn run(args: SecretArgs, context: &Context) -> Outcome {
                 .parameter("project", id.project.as_str());
             let value = value(file.as_deref(), &id)?;
             check_new(format!("secret {id}"), is_found(read, context), context).await?;
-            let written = put(&id, value, wait, context).await?;
+            let written = put(&id, value, context.only_new, wait, context).await?;
             output.value(&written, || describe_write(&id, &written))?;
             return wait.follow(&written.deployments, context).await;
         }
@@ -162,10 +162,11 @@ pub(crate) fn warn_of_lost(secrets: &[String]) {
 pub(crate) async fn put(
     id: &SecretId,
     value: Vec<u8>,
+    only_new: bool,
     wait: ValueWaitFlags,
     context: &Context,
 ) -> Result<SecretWritten, Failure> {
-    let call = call(Method::PUT, id).body(value, "application/octet-stream");
+    let call = call(Method::PUT, id).only_new(only_new).body(value, "application/octet-stream");
     read_json(wait.send(call, context).await?).await
 }
 

@@ -110,8 +110,9 @@ pub(crate) async fn run(args: CertificateArgs, context: &Context) -> Outcome {
                 check_new(format!("a certificate for {host}"), async { Ok(exists) }, context)
                     .await?;
             }
-            let call =
-                ApiCall::new(Method::POST, ["certificates"]).body(pem, "application/x-pem-file");
+            let call = ApiCall::new(Method::POST, ["certificates"])
+                .only_new(context.only_new)
+                .body(pem, "application/x-pem-file");
             let row: CertificateRow = context.client.json(call).await?;
             output.value(&row, || {
                 let ends = row.valid_until.map(|end| until(output.now, end)).unwrap_or_default();

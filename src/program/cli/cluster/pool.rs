@@ -124,7 +124,8 @@ pub(crate) async fn run(args: PoolArgs, context: &Context) -> Outcome {
         PoolVerb::Put(args) => {
             let read = ApiCall::get(["pools", args.pool.as_str()]);
             check_new(format!("pool {}", args.pool), is_found(read, context), context).await?;
-            let call = ApiCall::new(Method::PUT, ["pools", args.pool.as_str()]);
+            let call =
+                ApiCall::new(Method::PUT, ["pools", args.pool.as_str()]).only_new(context.only_new);
             let row: PoolRow = client.json(call.json(&request(*args)?)?).await?;
             let name = &row.name;
             output.value(&row, || format!("pool {name} written; see: orch pool status {name}"))?;

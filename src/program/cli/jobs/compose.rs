@@ -168,7 +168,8 @@ async fn store_secrets(
     let mut deployments = Vec::new();
     for (name, value) in &application.secrets {
         let id = SecretId { project: application.project.clone(), name: name.clone() };
-        let written = secret::put(&id, value.0.clone(), ValueWaitFlags::default(), context).await?;
+        let written =
+            secret::put(&id, value.0.clone(), false, ValueWaitFlags::default(), context).await?;
         if written.changed {
             note(&secret::describe_write(&id, &written));
         }

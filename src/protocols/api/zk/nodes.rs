@@ -115,6 +115,9 @@ pub(crate) async fn write_zk_node(
                 let zxid = hex(reply.zxid);
                 return Ok(Json(ZkWritten { path, created: true, version: stat.version, zxid }));
             }
+            Err(code @ ErrorCode::NodeExists) if caller.only_new => {
+                return Err(refused(code, &path).into());
+            }
             Err(ErrorCode::NodeExists) => {}
             // The parent is missing.
             Err(code) => {

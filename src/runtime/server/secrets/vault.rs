@@ -287,7 +287,8 @@ impl Vault {
         Ok(self.keyring_with(&[version.sealed_by()]).await?.open_secret(id, version)?)
     }
 
-    /// Writes a value, unless it is the newest one already.
+    /// Writes a value, unless it is the newest one already. With `only_new`, a secret that exists is
+    /// refused.
     ///
     /// # Errors
     /// See [`VaultError`].
@@ -296,14 +297,15 @@ impl Vault {
         id: &SecretId,
         value: &[u8],
         by: &str,
+        only_new: bool,
     ) -> Result<WriteResult, VaultError> {
         for _ in 1..ATTEMPTS {
-            let written = self.try_put(id, value, by).await;
+            let written = self.try_put(id, value, by, only_new).await;
             if !is_conflict(&written) {
                 return written;
             }
         }
-        self.try_put(id, value, by).await
+        self.try_put(id, value, by, only_new).await
     }
 
     async fn try_put(
@@ -311,9 +313,13 @@ impl Vault {
         id: &SecretId,
         value: &[u8],
         by: &str,
+        only_new: bool,
     ) -> Result<WriteResult, VaultError> {
         let view = self.newest().await?;
         let secrets = view.state.secrets();
+        if only_new && secrets.get(id).is_some() {
+            return Err(ProposeError::Rejected(Rejected::exists("secret", id)).into());
+        }
         // A user's write makes a preview's copy the user's own, also with the same value.
         if let Ok(last) = secrets.newest(id)
             && (last.by == by || !last.by.starts_with("source:"))

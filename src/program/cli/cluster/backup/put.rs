@@ -186,7 +186,7 @@ pub(super) async fn run(args: PutBackupArgs, context: &Context) -> Result<(), Fa
     let attempt = |session_token: Option<String>| {
         let has_token = session_token.is_some();
         let body = PutBackup { session_token, ..request.clone() };
-        let call = args.backup.call(Method::PUT, &[]).json(&body);
+        let call = args.backup.call(Method::PUT, &[]).only_new(context.only_new).json(&body);
         async move {
             let call = call?.without_key().without_timeout();
             let written: BackupWritten = context.client.json(call).await?;

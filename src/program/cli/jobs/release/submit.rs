@@ -45,6 +45,7 @@ impl Submission<'_> {
     /// Submits the jobs, and has those stopped that leave.
     pub(crate) async fn send(self, context: &Context) -> Result<SubmitReply, Failure> {
         let call = ApiCall::new(Method::POST, ["releases"])
+            .only_new(context.only_new)
             .query(&ProjectWrite { project: self.project.name() });
         let reply = self.as_release(call.clone(), context).await.map_err(explain_lost_reply)?;
         if let Some(reply) = reply {
@@ -61,6 +62,7 @@ impl Submission<'_> {
         for file in in_dependency_order(self.files) {
             let call = if self.pushed.is_empty() {
                 ApiCall::new(Method::POST, ["jobs"])
+                    .only_new(context.only_new)
                     .query(&query)
                     .body(file.text, file.format.content_type())
             } else {

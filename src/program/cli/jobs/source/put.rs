@@ -100,7 +100,10 @@ pub(super) async fn run(args: PutSourceArgs, context: &Context) -> Result<(), Fa
         Err(failure) if failure.retryable => return Err(failure),
         old => old.ok(),
     };
-    let row: SourceRow = context.client.json(request(Method::PUT, &id, None).json(&body)?).await?;
+    let row: SourceRow = context
+        .client
+        .json(request(Method::PUT, &id, None).only_new(context.only_new).json(&body)?)
+        .await?;
     let dropped = old.as_ref().map(|old| dropped_flags(&old.settings, &body)).unwrap_or_default();
     if !dropped.is_empty() {
         warn(&format!(

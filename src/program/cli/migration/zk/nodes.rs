@@ -243,6 +243,7 @@ pub(super) async fn set(args: SetArgs, context: &Context) -> Outcome {
     };
     let query = WriteZkNode { path: args.path, version: args.version, create: args.create };
     let call = ApiCall::new(Method::PUT, ["zk", "node"])
+        .only_new(context.only_new)
         .query(&query)
         .body(data_bytes(&args.data)?, "application/octet-stream")
         .hint(hint);

@@ -60,7 +60,9 @@ pub(super) async fn put(source: &RuleFileArgs, name: Option<&str>, context: &Con
         has_alert_owner(project, owners.collect(), context).await
     };
     check_new(format!("rule file {name}"), exists, context).await?;
-    let call = ApiCall::new(Method::PUT, ["rule-files", name]).query(&source.owner.query());
+    let call = ApiCall::new(Method::PUT, ["rule-files", name])
+        .only_new(context.only_new)
+        .query(&source.owner.query());
     let report = send(source, call, context).await?;
     context.output.value(&report, || {
         let place = report.project.as_ref().map(|project| format!("project {project}"));

@@ -253,7 +253,7 @@ pub(super) async fn run(verb: ReceiverVerb, context: &Context) -> Result<(), Fai
                 has_alert_owner(project.name(), owners.collect(), context).await
             };
             check_new(format!("receiver {name}"), exists, context).await?;
-            let call = args.receiver.call(Method::PUT, None);
+            let call = args.receiver.call(Method::PUT, None).only_new(context.only_new);
             let row: ReceiverRow = client.json(call.json(&request(*args)?)?).await?;
             print_warnings(&row);
             let test = test_command(&row);
