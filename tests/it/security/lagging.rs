@@ -56,6 +56,14 @@ fn create_token(cluster: &Cluster, request: &Value) -> String {
     created["secret"].as_str().unwrap().to_owned()
 }
 
+fn has_two_authorities(cluster: &Cluster) -> Result<(), String> {
+    let file = std::fs::read(cluster.login("s3").unwrap().0).unwrap();
+    match CertificateDer::pem_slice_iter(&file).count() {
+        2 => Ok(()),
+        count => Err(format!("ca.pem has {count} authorities")),
+    }
+}
+
 #[track_caller]
 fn assert_unchecked(reply: &Reply) {
     assert_eq!(reply.status, 503, "{}", reply.text());
@@ -86,7 +94,10 @@ fn a_server_that_has_missed_a_token_or_a_role_answers_no_leader() {
     cluster.orch(&["project", "create", "lab"]).ok();
     cluster.orch(&["var", "put", "a", "b"]).ok();
     cluster.http("s3").get("/v1/variables/a").ok();
-    cluster.stop("s3");
+    // That is its last entry, so that it starts again with the state before the rotation.
+    cluster.orch(&["ca", "rotate"]).ok();
+    wait_until("the new authority", SHORT, || has_two_authorities(&cluster));
+    cluster.kill("s3");
     let new = create_token(&cluster, &json!({ "name": "new", "role": "admin" }));
     cluster.orch(&["role", "bind", "admin", "token:old", "-p", "lab"]).ok();
     let certified = certified_client(&cluster, "missed", 2999);
@@ -135,6 +146,7 @@ fn a_server_that_has_missed_a_token_or_a_role_answers_no_leader() {
         assert!(login.until("-ERR").contains("Server Unavailable: no leader"));
     }
     assert_eq!(viewer.rest(), "");
+    has_two_authorities(&cluster).unwrap();
 
     let address = format!("https://{}", cluster.api_address("s3"));
     let authorities = cluster.login("s3").unwrap().0.display().to_string();

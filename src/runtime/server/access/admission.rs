@@ -112,6 +112,22 @@ impl AdmissionService {
         view.state.check_readmission(&request, now).map_err(|why| refusal(&why.to_string()))
     }
 
+    /// Refuses to sign with an authority that was replaced: the member would stop trusting the new
+    /// one. Before [`Rule::LastCertificates`], a renewal needs no leader.
+    #[allow(clippy::result_large_err, reason = "tonic's type")]
+    async fn check_current_authority(&self) -> Result<(), Status> {
+        if !self.consensus.views().borrow().state.has(Rule::LastCertificates) {
+            return Ok(());
+        }
+        let view = self.consensus.read(Consistency::Linearizable).await;
+        let view = view.map_err(|error| Status::unavailable(error.to_string()))?;
+        let own = self.signer.fingerprint();
+        if view.state.access().signer().is_some_and(|signer| digest(&signer.certificate) != own) {
+            return Err(Status::unavailable("this server lacks the new certificate authority"));
+        }
+        Ok(())
+    }
+
     /// Signs a member's public key. An agent or proxy only gets a certificate that the state has as
     /// its last one, since no other is renewed after its expiry.
     #[allow(clippy::result_large_err, reason = "tonic's type")]
@@ -276,6 +292,7 @@ impl v1::admission_server::Admission for AdmissionService {
         check_key(public_key)?;
         let Some(expired) = expired_certificate(&request) else {
             let identity = member(&request)?;
+            self.check_current_authority().await?;
             return self.sign(public_key, &identity).await;
         };
         self.check_readmission(&expired, public_key).await?;

@@ -154,7 +154,14 @@ impl TrustManager {
             self.connections.end(&self.credentials, |member| {
                 view.state.access().refuses(&member.member, member.issue)
             });
-            let trusted = trusted(consensus, &view);
+            let Some(trusted) = self.authorities_to_adopt(consensus, &view).await else {
+                if renews {
+                    self.renew(&view)?;
+                    renewed = Instant::now();
+                }
+                seen = 0;
+                continue;
+            };
             // An authority that this server can't open would keep it from starting.
             let needed = trusted.first().and_then(Authority::sealed_by);
             if let Err(error) = vault.keyring_with(needed.as_slice()).await {
@@ -168,6 +175,25 @@ impl TrustManager {
                 renewed = Instant::now();
             }
         }
+    }
+
+    /// The authorities of a view. After a restart, the state can lag behind those on disk, so that
+    /// only the newest one may return to a former authority; none if that can't be read.
+    async fn authorities_to_adopt(
+        &self,
+        consensus: &Consensus,
+        view: &View,
+    ) -> Option<Vec<Authority>> {
+        let own = self.signer.authorities();
+        let is_former = |signer: &Authority| {
+            own.iter().skip(1).any(|former| former.certificate == signer.certificate)
+        };
+        let local = trusted(consensus, view);
+        if !local.first().is_some_and(is_former) {
+            return Some(local);
+        }
+        let newest = consensus.read(Consistency::Linearizable).await.ok()?;
+        Some(trusted(consensus, &newest))
     }
 
     /// Registers the agent and the proxy in this process, so that no other member gets their names.
