@@ -156,3 +156,24 @@ fn a_server_reads_a_pasted_file(cluster: &Cluster) {
         assert!(reply.status >= 400 && reply.text().contains(message), "{}", reply.text());
     }
 }
+
+#[test]
+fn reordered_networks_with_similar_names_are_not_swapped_for_some_services() {
+    let cluster = Cluster::start(1);
+    let file = |networks: &str| {
+        cluster.job_file(&format!(
+            "name: shop\nnetworks: {{ {networks} }}\nservices:\n  \
+             one: {{ image: 'x:1', networks: [a_b] }}\n  \
+             two: {{ image: 'x:1', networks: [a-b] }}\n  \
+             other: {{ image: 'x:1' }}\n"
+        ))
+    };
+    let first = file("a_b: , a-b: ");
+    cluster.orch(&["run", "-d", &first]).ok();
+    cluster.orch(&["run", "-d", &first, "--only", "two"]).ok();
+    let reordered = file("a-b: , a_b: ");
+    let refused = cluster.orch(&["run", "-d", &reordered, "--only", "two"]).code(1);
+    refused.says(&["network a-b of shop/one is named a-b-", "restore the order"]);
+    cluster.orch(&["run", "-d", &reordered, "--only", "other"]).ok();
+    cluster.orch(&["run", "-d", &reordered]).ok();
+}

@@ -289,6 +289,11 @@ pub(super) fn application(
     if active.is_empty() && report.is_empty() {
         report.add(tree.at, "services", "no service is active; add one, or --profile");
     }
+    let reordered_networks = all.iter().filter_map(|entry| {
+        let name = model.name_of(&entry.key).parse().ok()?;
+        Some((name, network::reordered_names(&model, &entry.value)))
+    });
+    let reordered_networks = reordered_networks.collect();
     let names = names.into_keys().collect();
     let secrets = model.secrets.into_inner();
     let builds = model.builds.unwrap_or_default().into_inner();
@@ -296,6 +301,7 @@ pub(super) fn application(
         project,
         jobs,
         names,
+        reordered_networks,
         notes: notes.lines(),
         secrets,
         builds,

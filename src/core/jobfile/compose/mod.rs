@@ -68,6 +68,9 @@ pub struct Application {
     pub jobs: Vec<JobSpec>,
     /// The names of all, also of other profiles.
     pub names: BTreeSet<JobName>,
+    /// For each of those: the names that its networks have if the file lists similar ones, such as
+    /// `a_b` and `a-b`, in another order; each with the name that it has now.
+    pub reordered_networks: BTreeMap<JobName, BTreeMap<String, String>>,
     /// Differences from Compose and settings without effect, a line each.
     pub notes: Vec<String>,
     /// The secrets of its services whose values are on this machine.

@@ -126,16 +126,35 @@ pub(super) fn distinct_names(
     let mut taken = BTreeMap::new();
     let mut names = BTreeMap::new();
     for key in keys.filter(|key| joined.contains(*key)) {
-        let name = normalize_name(key);
-        let first = *taken.entry(name.clone()).or_insert(key);
+        let first = *taken.entry(normalize_name(key)).or_insert(key);
         if first != key {
-            let suffix = format!("-{:08x}", xxh3_64(key.as_bytes()) as u32);
-            let name = name[..name.len().min(NAME_CHARS_MAX - suffix.len())].to_owned() + &suffix;
+            let name = suffixed_name(key);
             notes.add("", format!("network {key} is named {name}, to differ from {first}"));
             names.insert(key.to_owned(), name);
         }
     }
     names
+}
+
+fn suffixed_name(key: &str) -> String {
+    let name = normalize_name(key);
+    let suffix = format!("-{:08x}", xxh3_64(key.as_bytes()) as u32);
+    name[..name.len().min(NAME_CHARS_MAX - suffix.len())].to_owned() + &suffix
+}
+
+/// The names that a service's networks have with another order of the file, each with its name in
+/// this one. Names that the service has anyway are left out.
+pub(super) fn reordered_names(
+    model: &ComposeModel<'_>,
+    service: &Node,
+) -> BTreeMap<String, String> {
+    let names_of = |Entry { key, .. }: Entry| match model.network_names.get(&key) {
+        Some(suffixed) => (model.name_of(&key), model.name_of(suffixed)),
+        None => (model.name_of(&suffixed_name(&key)), model.name_of(&key)),
+    };
+    let names: Vec<_> = networks_of(service).into_iter().map(names_of).collect();
+    let own: BTreeSet<String> = names.iter().map(|(_, name)| name.clone()).collect();
+    names.into_iter().filter(|(other, _)| !own.contains(other)).collect()
 }
 
 /// Whether a network or secret exists outside the files.

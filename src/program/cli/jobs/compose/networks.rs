@@ -31,7 +31,8 @@ pub(super) struct ChangedNetwork {
 /// The networks that running services have with other settings.
 ///
 /// # Errors
-/// A job runs in one that this run would not start again, or `--spread` was left out.
+/// A job that this run would not start again runs in one, or in one that gets another name; or
+/// `--spread` was left out.
 pub(super) async fn changed(
     application: &Application,
     context: &Context,
@@ -46,17 +47,31 @@ pub(super) async fn changed(
     let files = running.map(async |(id, _)| spec_of(&id, context).await.map(|file| (id, file)));
     let files: Vec<_> =
         futures::stream::iter(files).buffered(PARALLEL_REQUESTS).try_collect().await?;
+    let submitted: BTreeSet<JobId> = application.jobs.iter().map(JobSpec::id).collect();
+    let used: BTreeSet<&str> = wanted.values().map(|(key, _)| key.as_str()).collect();
     let mut members: BTreeMap<ClusterName, BTreeSet<JobId>> = BTreeMap::new();
     let is_spread = wanted.values().any(|(_, network)| network.cluster);
     let mut changes = BTreeMap::new();
     for (id, file) in &files {
-        for (name, (_, has)) in with_networks_only(id, file).iter().flat_map(networks_of) {
+        for (name, (old, has)) in with_networks_only(id, file).iter().flat_map(networks_of) {
             let declares =
                 file["labels"][COMPOSE_SERVICE_LABEL].is_string() && has.external.is_none();
             // Their data may be on several nodes by now, so that no node could run them all.
             if declares && has.cluster && !is_spread && application.names.contains(&id.name) {
                 return Err(Failure::failed(format!(
                     "{id} runs with --spread; add the flag, or stop the services first; \
+                     nothing was changed"
+                )));
+            }
+            let reordered = application.reordered_networks.get(&id.name);
+            if let Some(new) = reordered.and_then(|names| names.get(old.as_str()))
+                && declares
+                && !submitted.contains(id)
+                && (used.contains(old.as_str()) || used.contains(new.as_str()))
+            {
+                return Err(Failure::failed(format!(
+                    "network {old} of {id} is named {new} now, since the order of networks with \
+                     similar names has changed; include {id} in this run, or restore the order; \
                      nothing was changed"
                 )));
             }
@@ -70,7 +85,6 @@ pub(super) async fn changed(
             members.entry(name).or_default().insert(id.clone());
         }
     }
-    let submitted: BTreeSet<JobId> = application.jobs.iter().map(JobSpec::id).collect();
     let checked = |(name, description): (ClusterName, String)| {
         let jobs = members.remove(&name).unwrap_or_default();
         let others: Vec<String> = jobs.difference(&submitted).map(ToString::to_string).collect();
