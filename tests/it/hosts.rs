@@ -3,12 +3,13 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 
 use rustix::process::{Pid, Signal};
 
 use crate::support::docker::{inspect, require_image};
-use crate::support::{Cluster, LONG, wait_until};
+use crate::support::{Cluster, LONG, SHORT, wait_until};
 
 /// The process of a job's only replica.
 fn process_of(cluster: &Cluster, job: &str) -> i32 {
@@ -112,4 +113,31 @@ fn a_task_that_its_host_stops_gets_its_signal_and_has_not_succeeded() {
     rustix::process::kill_process(shim, Signal::TERM).unwrap();
     has("status", "stopped by its host");
     has("logs", "saved");
+}
+
+/// `orch setup` waits for the status of the unit.
+#[test]
+fn an_agent_tells_systemd_until_it_has_registered_and_saves_the_services_at_its_exit() {
+    let mut cluster = Cluster::start(1);
+    let path = cluster.path().join("notify");
+    let systemd = UnixDatagram::bind(&path).unwrap();
+    systemd.set_read_timeout(Some(SHORT)).unwrap();
+    let status = || {
+        let mut message = [0; 256];
+        let length = systemd.recv(&mut message).unwrap();
+        String::from_utf8_lossy(&message[..length]).lines().next().unwrap().to_owned()
+    };
+    let address = cluster.add_agent("n1", &["--runtime", "process"]);
+    cluster.arguments("n1").push(format!("--dns-addr={}", address.port(5353)));
+    cluster.set_environment("n1", "NOTIFY_SOCKET", path.to_str());
+    cluster.start_member("n1");
+    assert_eq!(status(), "STATUS=joining the cluster");
+    assert_eq!(status(), "STATUS=");
+    assert_eq!(cluster.http("s1").get("/v1/nodes/n1").status, 200);
+
+    // The periodic save comes later, and not without a change.
+    let services = cluster.member("n1").data_dir.join("services");
+    let _ = fs::remove_file(&services);
+    cluster.stop("n1");
+    assert!(services.exists());
 }

@@ -55,7 +55,7 @@ pub use self::nats_flags::NatsFlags;
 pub use self::network_flags::NetworkFlags;
 pub use self::proxy_flags::{BalancerFlags, HostedProxyFlags, ProxyFlags};
 pub use self::recovery::RecoverySettings;
-pub use self::runner::{ProcessFailure, ProcessRunner, RELOADED, StopSignals};
+pub use self::runner::{JOINING_STATUS, ProcessFailure, ProcessRunner, RELOADED, StopSignals};
 pub use self::secure_flags::{JoinFlags, SecureFlags};
 pub use self::show::{EffectiveSetting, SettingSource, effective};
 pub use self::trace_flags::TraceFlags;

@@ -28,6 +28,9 @@ pub const RELOADED: [&str; 14] = [
     "logs_size",
 ];
 
+/// The status of a systemd unit whose agent has not registered, or whose proxy has no services yet.
+pub const JOINING_STATUS: &str = "joining the cluster";
+
 /// Signals to a running process.
 #[derive(Debug, Clone, Default)]
 pub struct StopSignals {

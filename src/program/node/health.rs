@@ -18,15 +18,16 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::error::NodeError;
-use crate::config::ProcessConfig;
+use crate::config::{JOINING_STATUS, ProcessConfig};
 use crate::network::Services;
-use crate::network::proxy::Proxy;
+use crate::network::proxy::{Proxy, set_unit_status};
 
 /// A further connection ends the oldest, so that idle ones can't block a probe. Internal.
 const CONNECTIONS_MAX: usize = 64;
 /// The size of a request's head. Internal.
 const HEAD_BYTES_MAX: usize = 16 << 10;
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
+const JOIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// What the readiness of a process depends on.
 pub(super) struct Readiness {
@@ -50,15 +51,32 @@ impl Readiness {
         })
     }
 
-    async fn why_not_ready(&self) -> Option<&'static str> {
-        if self.stop.is_cancelled() {
-            Some("stopping")
-        } else if self.has_proxy
-            && !self.proxy.get().is_some_and(|(_, services)| services.is_populated())
+    fn why_not_joined(&self) -> Option<&'static str> {
+        if self.has_proxy && !self.proxy.get().is_some_and(|(_, services)| services.is_populated())
         {
             Some("waiting for a server to send the services; see the log")
         } else if self.has_agent && !self.registered.is_cancelled() {
             Some("waiting for a leader to register this node; see the log")
+        } else {
+            None
+        }
+    }
+
+    /// Shows in the status of its systemd unit that the process has not joined yet.
+    pub(super) async fn report_joining(self: Arc<Self>) {
+        if self.why_not_joined().is_some() && set_unit_status(JOINING_STATUS) {
+            while self.why_not_joined().is_some() {
+                tokio::time::sleep(JOIN_POLL_INTERVAL).await;
+            }
+            set_unit_status("");
+        }
+    }
+
+    async fn why_not_ready(&self) -> Option<&'static str> {
+        if self.stop.is_cancelled() {
+            Some("stopping")
+        } else if let Some(why) = self.why_not_joined() {
+            Some(why)
         } else if !self.has_agent
             && let Some((proxy, _)) = self.proxy.get()
         {

@@ -65,6 +65,7 @@ async fn run_parts(
         close_inherited_sockets();
     }));
     let readiness = Readiness::new(&process, &stop);
+    let _joining = AbortOnDropHandle::new(tokio::spawn(readiness.clone().report_joining()));
     let _probes = health::serve(process.health_addr, readiness.clone()).await?;
     if let Some((count, config)) = process.simulate.zip(process.agent.as_ref()) {
         let _reloading = AbortOnDropHandle::new(tokio::spawn(async move {

@@ -66,5 +66,7 @@ pub use self::late_issuer::LateIssuer;
 pub use self::metrics::{BackendMetrics, ProxyMetrics, ReplicaMetrics};
 pub use self::request_target::{TargetEscaper, path_readings};
 pub use self::response_decoder::{MalformedResponse, ResponseDecoder};
-pub use self::socket_store::{close_inherited_sockets, inherit_sockets, pass_sockets};
+pub use self::socket_store::{
+    close_inherited_sockets, inherit_sockets, pass_sockets, set_unit_status,
+};
 pub use self::socket_watchdog::{WATCHDOG_COMMAND, run_watchdog};

@@ -111,6 +111,11 @@ pub(super) fn put(mut sockets: Vec<OwnedFd>) -> io::Result<()> {
     Ok(())
 }
 
+/// Sets the text that `systemctl status` shows. Returns whether systemd has taken it.
+pub fn set_unit_status(text: &str) -> bool {
+    notify(&format!("STATUS={text}"), &[]).is_ok()
+}
+
 fn notify(command: &str, descriptors: &[RawFd]) -> io::Result<()> {
     let path = std::env::var("NOTIFY_SOCKET").map_err(io::Error::other)?;
     let address = match path.strip_prefix('@') {

@@ -24,7 +24,7 @@ use crate::auth::store;
 use crate::client::ApiCall;
 use crate::client::connection::{ClusterConnection, read_bounded};
 use crate::command::{Cli, Globals};
-use crate::config::{ProcessConfig, ProcessRunner};
+use crate::config::{JOINING_STATUS, ProcessConfig, ProcessRunner};
 use crate::context::Context;
 use crate::env::disk;
 use crate::failure::{Exit, Failure, Outcome};
@@ -153,7 +153,7 @@ pub(crate) async fn run(args: SetupArgs, globals: &Globals, parts: &dyn ProcessR
         && let Ok(text) = fs::read_to_string(file(DaemonCommand::Agent, "toml"))
         && network_access::is_unset(&text)
     {
-        opened_cluster_networks = !is_member && network_access::turn_on(&text)?;
+        opened_cluster_networks = !is_member && network_access::turn_on(&text).await?;
         if !opened_cluster_networks {
             warn(network_access::MISSING);
         }
@@ -304,14 +304,10 @@ impl SetupPlan {
                 run_program("systemctl", &["disable", "--now", unit])?;
                 Failure::failed(format!("{unit} has failed, and is stopped"))
                     .hint("correct what its log names, and run this command again")
-            } else if works {
+            } else if works && !is_joining(unit)? {
                 return Ok(());
             } else if left.is_zero() {
-                let seconds = JOIN_TIMEOUT.as_secs();
-                Failure::failed(format!(
-                    "{unit} has not joined within {seconds} s; it keeps trying"
-                ))
-                .hint("check that this host and the servers reach each other on port 7401")
+                not_joined(unit)
             } else {
                 if left < JOIN_TIMEOUT - Duration::from_secs(5)
                     && !std::mem::replace(&mut notified, true)
@@ -327,6 +323,18 @@ impl SetupPlan {
             return Err(failure.details(textwrap::indent(&log, "  | ")));
         }
     }
+}
+
+/// Whether the unit's process says that it waits for the cluster. A certificate does not show that:
+/// an agent gets it before it registers, and keeps it when it restarts.
+fn is_joining(unit: &str) -> Result<bool, Failure> {
+    Ok(run_program("systemctl", &["show", "--property=StatusText", unit])?.contains(JOINING_STATUS))
+}
+
+fn not_joined(unit: &str) -> Failure {
+    let seconds = JOIN_TIMEOUT.as_secs();
+    Failure::failed(format!("{unit} has not joined within {seconds} s; it keeps trying"))
+        .hint("check that this host and the servers reach each other on port 7401")
 }
 
 /// Refuses flags with which the unit can't work, or is not secure.

@@ -5,7 +5,12 @@
 
 use std::fs;
 
-use super::{DaemonCommand, file, heading, is_untouched, run_program};
+use tokio::time::Instant;
+
+use super::{
+    DaemonCommand, JOIN_TIMEOUT, POLL_INTERVAL, STABLE_DURATION, file, heading, is_joining,
+    is_untouched, not_joined, run_program,
+};
 use crate::env::disk;
 use crate::failure::Failure;
 
@@ -59,9 +64,11 @@ pub(super) fn with_access(text: &str) -> Option<String> {
     }
 }
 
-/// Adds the setting to the file of an agent that is set up, and restarts it; its tasks keep running.
+/// Adds the setting to the file of an agent that is set up, restarts it, and waits until it has
+/// registered; its tasks keep running.
+///
 /// Changes nothing and returns false if a restart would do harm.
-pub(super) fn turn_on(text: &str) -> Result<bool, Failure> {
+pub(super) async fn turn_on(text: &str) -> Result<bool, Failure> {
     let Some(changed) = with_access(text) else { return Ok(false) };
     let is_active = run_program("systemctl", &["is-active", UNIT]).is_ok();
     // A reload fails if the file has an edit with which the agent would not start.
@@ -80,6 +87,14 @@ pub(super) fn turn_on(text: &str) -> Result<bool, Failure> {
     written.map_err(|error| Failure::failed(format!("can't write {}: {error}", path.display())))?;
     if is_active {
         run_program("systemctl", &["restart", UNIT])?;
+        let until = Instant::now() + JOIN_TIMEOUT;
+        tokio::time::sleep(STABLE_DURATION).await;
+        while is_joining(UNIT)? {
+            if Instant::now() >= until {
+                return Err(not_joined(UNIT));
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     }
     Ok(true)
 }
