@@ -37,10 +37,6 @@ fn nested_matrices_are_refused_at_format_2_and_fail_their_run_at_format_3() {
     cluster.stop("s1");
     cluster.set_environment("s1", "ORCH_TEST_FORMAT", None);
     cluster.start_member("s1");
-    crate::support::wait_until("format 3", crate::support::LONG, || {
-        let row = cluster.http("s1").get("/v1/servers/self/checksum").ok().value();
-        if row["format"] == orch::state::format::FORMAT { Ok(()) } else { Err(row.to_string()) }
-    });
     // The run below shows the outcome.
     let _ = cluster.orch(&start);
     cluster.restart("s1");

@@ -41,6 +41,7 @@ use crate::server::ProxyReach;
 use crate::server::alerts::read_rule_file;
 use crate::state::State as ClusterState;
 use crate::state::dependencies::cycle_message;
+use crate::state::format::FORMAT;
 
 pub(crate) const ROUTES: &[Route] = &[route!(submit_jobs, Write, Job, Body)];
 
@@ -271,6 +272,7 @@ pub(super) async fn submit(
             || images::depends_on_pushes(&state, job)
     };
     let needs_newest = submission.is_release()
+        || state.format() < FORMAT
         || submission.pull
         || !submission.pushed.is_empty()
         || !caller.may_all()

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use super::background::Ticker;
 use super::core::Core;
+use super::handle::View;
 use super::peers::{PeerCall, PeerReply};
 use crate::fault;
 use crate::limits::REQUEST_BYTES_MAX;
@@ -17,6 +18,8 @@ use crate::state::{Command, Request};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a read waits for a format that the leader is about to raise.
+const RAISE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A format that not every server supports.
 #[derive(Debug, thiserror::Error)]
@@ -61,6 +64,23 @@ pub(super) fn check_supported(format: u32, known: u32) -> Result<(), ClusterForm
         return Ok(());
     }
     Err(ClusterFormatError::ReleaseTooOld { format, known })
+}
+
+/// A later view if the leader is about to raise the format: that of a new cluster, or of a single
+/// server after its upgrade. Requests would otherwise be refused for servers that don't exist.
+pub(super) async fn with_pending_raise(core: &Core, view: View) -> View {
+    let now = view.state.format();
+    if now >= core.tuning().format {
+        return view;
+    }
+    let is_being_founded = core.founders().is_some_and(|founders| now < founders.format);
+    if !is_being_founded && core.members().len() > 1 {
+        return view;
+    }
+    let mut views = core.views.clone();
+    let raised = async { views.wait_for(|view| view.state.format() > now).await.map(drop) };
+    let _ = tokio::time::timeout(RAISE_TIMEOUT, raised).await;
+    core.view()
 }
 
 /// On the leader: raises the cluster's format to the newest that all members support.

@@ -293,7 +293,8 @@ impl Consensus {
         let gone = || ReadError::Stopping("shutdown requested".to_owned());
         let (reader, view) = oneshot::channel();
         self.core.readers.send(reader).await.map_err(|_| gone())?;
-        view.await.unwrap_or_else(|_| Err(gone()))
+        let view = view.await.unwrap_or_else(|_| Err(gone()))?;
+        Ok(formats::with_pending_raise(&self.core, view).await)
     }
 
     /// Waits until a majority confirms that this server leads. Unlike a linearizable read, this does

@@ -34,8 +34,6 @@ fn another_image_under_a_name_is_noticed_by_plan_status_build_and_move() {
     let first = build(&one, 1);
     let job = format!("{{ job: web, per: node, {service} }}");
     shell.write("web.yaml", &job);
-    // A push is offered once the format is raised.
-    shell.wait("orch plan web.yaml 2>&1 | grep 'orch image push'");
     shell.run("orch plan web.yaml").ok().says(&["is missing on n2, and can't be pulled", &push]);
     shell.run("orch run web.yaml --detach").ok();
     shell.wait("orch status web 2>&1 | grep 'is missing on n2, and'");

@@ -83,10 +83,8 @@ fn the_rules_of_subjects_are_refused_by_name_at_format_4() {
     cluster.arguments("s1").extend(["--nats-addr".to_owned(), address.to_string()]);
     cluster.set_environment("s1", "ORCH_TEST_FORMAT", Some("4"));
     cluster.start_member("s1");
-    wait_until("format 4 and the NATS port", LONG, || {
-        TcpStream::connect(address).map_err(|error| error.to_string())?;
-        let row = cluster.http("s1").get("/v1/servers/self/checksum").ok().value();
-        if row["format"] == 4 { Ok(()) } else { Err(row.to_string()) }
+    wait_until("the NATS port", LONG, || {
+        TcpStream::connect(address).map_err(|error| error.to_string())
     });
     run_script("format_4.py", Path::new("/dev/null"), &[&format!("nats://{address}")]);
 }

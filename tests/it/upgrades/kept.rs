@@ -13,10 +13,9 @@ const RULES: &str = "read:job read:node read:server read:metrics read:proxy read
 fn restart_at(cluster: &mut Cluster, format: u64) {
     cluster.set_environment("s1", FORMAT, Some(&format.to_string()));
     cluster.restart("s1");
-    wait_until("the format", LONG, || {
-        let row = cluster.http("s1").get("/v1/servers/self/checksum").value();
-        (row["format"] == format).then_some(()).ok_or_else(|| row.to_string())
-    });
+    // The only server answers a read once it has raised the format.
+    cluster.http("s1").get("/v1/jobs").ok();
+    assert_eq!(cluster.http("s1").get("/v1/servers/self/checksum").value()["format"], format);
 }
 
 #[test]
@@ -66,4 +65,24 @@ fn a_job_with_keys_without_effect_and_a_webhook_is_submitted_as_inspected() {
         .orch(&["run", &cluster.job_file(&inspected.replace("report", "other"))])
         .code(4)
         .says(&["no address is stored"]);
+}
+
+#[test]
+fn the_only_server_takes_what_needs_its_release_at_once() {
+    let mut cluster = Cluster::empty();
+    cluster.add_server("s1", &[]);
+    cluster.set_environment("s1", FORMAT, Some("4"));
+    cluster.start_member("s1");
+    cluster.http("s1").get("/v1/jobs").ok();
+    cluster.stop("s1");
+    cluster.set_environment("s1", FORMAT, None);
+    cluster.spawn("s1");
+    let file = json!({ "name": "a.yaml", "text": "{ job: a, image: 'x:1', replicas: 0 }" });
+    let body = json!({ "files": [file], "atomic": true }).to_string();
+    let http = cluster.http("s1");
+    let headers = [("content-type", "application/json")];
+    wait_until("an answer", LONG, || {
+        http.send("POST", "/v1/releases", &headers, body.clone().into())
+    })
+    .ok();
 }

@@ -9,10 +9,6 @@ use crate::support::{Cluster, Http, LONG, Reply, wait_until};
 fn an_older_caller_gets_its_result_or_a_refusal() {
     let cluster = Cluster::secure(1);
     let http = cluster.http("s1");
-    wait_until("format 5", LONG, || {
-        let row = http.read("/v1/servers/self/checksum")?;
-        if row["format"].as_u64() >= Some(5) { Ok(()) } else { Err(row.to_string()) }
-    });
     a_save_is_whole_or_refused(&cluster, &http);
     a_restore_keeps_no_changed_topic_silently(&cluster, &http);
     a_second_token_repeats_nothing(&cluster, &http);
