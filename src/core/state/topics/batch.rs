@@ -184,9 +184,9 @@ impl ApplyContext<'_> {
         })
     }
 
-    /// Adds the quota, and the subscription that fills the topic if the publisher may see it.
+    /// Adds the limit or quota, and the subscription that fills the topic if the publisher may see it.
     fn explain_refusal(&self, by: &ProjectName, topic: &Topic, error: TopicError) -> TopicError {
-        use TopicErrorKind::{FullBytes, FullMessages, Quota};
+        use TopicErrorKind::{FullBytes, FullMessages, Quota, TooLarge};
         let id = &topic.id;
         let lag = || {
             if !self.state.has(Rule::LaggingSubscriptions) {
@@ -221,6 +221,15 @@ impl ApplyContext<'_> {
                     Some(lag) => Quota.error(format!("{error}; also, {lag}")),
                     None => error,
                 }
+            }
+            TooLarge if self.state.has(Rule::LaggingSubscriptions) => {
+                let spec = &topic.spec;
+                let remedy = if spec.max_message_bytes.is_some_and(|max| max < spec.size) {
+                    "raise max_msg_size with a JetStream stream update"
+                } else {
+                    "raise its --size"
+                };
+                TooLarge.error(error.message.replace("raise its limit", remedy))
             }
             _ => error,
         }

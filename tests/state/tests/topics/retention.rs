@@ -70,6 +70,18 @@ fn a_full_queue_names_the_subscription_that_fills_it_to_those_who_may_see_it() {
 }
 
 #[test]
+fn the_refusal_of_a_large_message_names_its_limit() {
+    for (format, remedy) in [(4, "raise its limit"), (5, "raise max_msg_size with")] {
+        let spec = TopicSpec { max_message_bytes: Some(1), ..plain() };
+        let mut shop = Shop::in_format(format, spec, once());
+        let message = Message { body: "long".into(), ..Message::default() };
+        assert_eq!(shop.publish(message), Err(TopicErrorKind::TooLarge));
+        let reason = &shop.topic().refusals.as_ref().unwrap().reason;
+        assert!(reason.contains(remedy), "{reason}");
+    }
+}
+
+#[test]
 fn removing_dead_letters_frees_a_work_queue() {
     let spec = TopicSpec { max_messages: Some(2), ..retaining(TopicRetention::WorkQueue) };
     let mut shop = Shop::in_format(4, spec, once());
