@@ -31,7 +31,10 @@ impl Render for Reason {
                 )
             }
             Self::MigrationUndone { job } => {
-                format!("withdrawn before its start, since {job} was rolled back or purged")
+                format!(
+                    "withdrawn before its start, since {job} is back at an earlier definition or \
+                     was purged"
+                )
             }
             Self::CanaryStep { detail }
             | Self::CanaryFailed { detail }

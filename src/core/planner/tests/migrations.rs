@@ -149,7 +149,7 @@ fn no_way_back_from_a_failed_migration_starts_the_version_that_came_with_it() {
         assert_eq!(known(&cluster, "web").current().submitted_as(), 1);
         let withdrawn = cluster.deployment("web").reverts.unwrap();
         let why = cluster.state.deployment(withdrawn).unwrap().reason.sentence();
-        assert!(why.contains("since migrate was rolled back or purged"), "{why}");
+        assert!(why.contains("since migrate is back at an earlier definition"), "{why}");
     }
 }
 
