@@ -108,6 +108,14 @@ fn the_jobs_of_chronos_run_after_each_other() {
     let output = cluster.orch(&["migrate", "cron", &moved, "-o", "json"]).ok().json();
     assert_eq!(results(&output), [("import", "unchanged"), ("report", "unchanged")]);
 
+    let family = json!([
+        job("child", json!({"parents": ["sum"]})),
+        job("sum", json!({"schedule": "R/2999-01-01T12:00:00Z/P1D"}))
+    ]);
+    let family = write(&cluster, "family.json", &family.to_string());
+    let output = cluster.orch(&["migrate", "cron", &family]).ok();
+    assert!(!output.stderr.contains("there is no job"), "{output}");
+
     // A start in the future.
     let later = |start: &str| {
         let jobs = json!([job("later", json!({"schedule": format!("R/{start}Z/P1D")}))]);

@@ -221,6 +221,23 @@ fn read(path: &Path, name: &str) -> Result<String, Failure> {
 
 // --- submitting ---
 
+/// Each job after those that trigger it, of which the server would otherwise warn.
+fn parents_first(mut left: Vec<TranslatedJob<'_>>) -> Vec<TranslatedJob<'_>> {
+    let mut ordered = Vec::new();
+    loop {
+        let names: BTreeSet<&JobName> = left.iter().map(|job| &job.spec.name).collect();
+        let (children, ready): (Vec<_>, Vec<_>) = left.iter().copied().partition(|job| {
+            let triggers = job.spec.workflow.iter().flat_map(|workflow| &workflow.triggers);
+            triggers.flat_map(|one| one.on.job_events()).any(|(parent, _)| names.contains(parent))
+        });
+        if ready.is_empty() {
+            return [ordered, children].concat();
+        }
+        ordered.extend(ready);
+        left = children;
+    }
+}
+
 async fn submit(mut report: CronReport, update: bool, context: &Context) -> Outcome {
     if is_older_server(context).await {
         report.translation.jobs.iter_mut().for_each(CronJob::translate_for_format_4);
@@ -230,7 +247,7 @@ async fn submit(mut report: CronReport, update: bool, context: &Context) -> Outc
         jobs.map(|job| TranslatedJob { id: &job.id, file: &job.file, spec: &job.spec }).collect();
     let existing = check_existing(&jobs, update, context).await?;
     let mut failed = None;
-    for job in jobs {
+    for job in parents_first(jobs) {
         match submit_job(job, existing.get(job.id), context).await {
             Ok(outcome) => {
                 report.results.insert(job.id.to_owned(), outcome.as_str());
