@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::Pass;
 use super::dependencies::{waits_for, waits_for_dependency};
 use super::progress::{
-    self, SettledReplicas, deadline, is_unpromoted, never_fails, promotable_since,
+    self, deadline, has_passed_min_healthy, is_unpromoted, never_fails, promotable_since,
     replaces_healthy_version,
 };
 use super::releases::unreplaced_predecessor;
@@ -182,7 +182,6 @@ fn coverage(pass: &Pass<'_>, id: &JobId, job: &Job) -> (bool, usize) {
     let mut stay = false;
     // Nodes on which a system job stays as it is because the new version's images can't be had.
     let mut unfetched = 0;
-    let settled = SettledReplicas::new(pass.state, pass.inputs.now, job);
     for alloc in pass.state.live_of(id).filter(|alloc| alloc.is_active()) {
         if !job.runs_current(alloc.version) {
             // A replica of a system job stays as it is if its node is not eligible for new work.
@@ -195,7 +194,7 @@ fn coverage(pass: &Pass<'_>, id: &JobId, job: &Job) -> (bool, usize) {
             unfetched += usize::from(fails);
             old += usize::from(!stays && !fails);
             stay |= stays;
-        } else if settled.contains(alloc) {
+        } else if has_passed_min_healthy(job, alloc, pass.inputs.now) {
             places.push(alloc.index);
             nodes.extend((job.spec().kind == JobKind::System).then_some(&alloc.node));
         }
@@ -332,12 +331,11 @@ fn failed_replica(
     let of_this = |alloc: &Allocation| {
         job.runs_current(alloc.version) && alloc.created_at >= deployment.started_at
     };
-    let settled = SettledReplicas::new(pass.state, pass.inputs.now, job);
     // Only replicas that stayed ready count, since one that exits at once may be ready for a
     // moment.
     let others_do = state
         .allocs_of(id)
-        .any(|alloc| of_this(alloc) && alloc.is_active() && settled.contains(alloc));
+        .any(|alloc| of_this(alloc) && has_passed_min_healthy(job, alloc, pass.inputs.now));
     if !others_do && let Some((index, node, why)) = pass.fetch_failure(id, job) {
         let job = id.clone().into();
         let cause = Box::new(why.into());

@@ -53,10 +53,9 @@ pub fn progress(
     let id = &deployment.job;
     let wanted = super::desired_replicas(state, job);
     let mut progress = ProgressReport { wanted, updated: 0, ready: 0, old: 0, waits: None };
-    let settled = SettledReplicas::new(state, now, job);
-    if !deployment.active()
+    if deployment.status == DeploymentStatus::Successful
         && state.is_steady(id, job)
-        && settled.is_proven(id, job.current().version)
+        && SettledReplicas::new(state, now, job).is_proven(id, job.current().version)
     {
         return ProgressReport { updated: job.replicas(), ready: job.replicas(), ..progress };
     }
@@ -67,7 +66,7 @@ pub fn progress(
     for alloc in state.allocs_of(id).filter(|alloc| alloc.is_active() && !is_surplus(alloc)) {
         if !job.runs_current(alloc.version) {
             progress.old += 1;
-        } else if settled.contains(alloc) {
+        } else if has_passed_min_healthy(job, alloc, now) {
             progress.updated += 1;
             progress.ready += 1;
         } else {
@@ -81,13 +80,19 @@ pub fn progress(
     progress
 }
 
+/// Whether a replica has been ready for `min_healthy`. Only those count for the success or the
+/// promotion of a deployment.
+pub(super) fn has_passed_min_healthy(job: &Job, alloc: &Allocation, now: Timestamp) -> bool {
+    alloc.available() && now.since(alloc.ready_since) >= job.spec().update.min_healthy
+}
+
 /// Maximum number of other replicas that are checked for one that has passed `min_healthy`.
 /// Internal.
 const PROVEN_BY_MAX: usize = 100;
 
-/// Decides which replicas of a job count: those that have been ready for `min_healthy`. If the job
-/// has no check, that time only detects containers that exit at once, and one replica that passed it
-/// is enough for the whole version.
+/// Decides which replicas may take the place of others: those that have passed `min_healthy`. If the
+/// job has no check, that time only detects containers that exit at once. After one replica of a
+/// version has passed it, the update waits only for those that have crashed.
 pub(super) struct SettledReplicas<'s> {
     state: &'s State,
     now: Timestamp,
@@ -102,14 +107,16 @@ impl<'s> SettledReplicas<'s> {
     }
 
     pub(super) fn contains(&self, alloc: &Allocation) -> bool {
-        self.has_passed(alloc) || (alloc.available() && self.is_proven(&alloc.job, alloc.version))
+        let has_crashed = || alloc.failures > 0 || alloc.restarts() > 0;
+        self.has_passed(alloc)
+            || (alloc.available() && !has_crashed() && self.is_proven(&alloc.job, alloc.version))
     }
 
     fn has_passed(&self, alloc: &Allocation) -> bool {
-        alloc.available() && self.now.since(alloc.ready_since) >= self.job.spec().update.min_healthy
+        has_passed_min_healthy(self.job, alloc, self.now)
     }
 
-    /// Whether each ready replica of a version counts.
+    /// Whether `min_healthy` has its default, and a replica of a version has passed it.
     fn is_proven(&self, id: &JobId, version: u64) -> bool {
         let spec = self.job.spec();
         if spec.update.min_healthy != spec.min_healthy_default() {
@@ -410,11 +417,10 @@ pub(super) fn promotable_since(
     deployment: &Deployment,
 ) -> Option<Timestamp> {
     let mut ready: BTreeMap<u32, Timestamp> = BTreeMap::new();
-    let settled = SettledReplicas::new(state, now, job);
     // Replicas beyond the desired number are being stopped.
     let has_place = |index: u32| job.spec().kind == JobKind::System || index < job.replicas();
     for alloc in state.allocs_of(&deployment.job).filter(|alloc| has_place(alloc.index)) {
-        if job.runs_current(alloc.version) && settled.contains(alloc) {
+        if job.runs_current(alloc.version) && has_passed_min_healthy(job, alloc, now) {
             let at = now.min(alloc.ready_since + job.spec().update.min_healthy);
             let first = ready.entry(alloc.index).or_insert(at);
             *first = at.min(*first);

@@ -742,7 +742,7 @@ fn the_first_replica_shows_for_all_whether_a_version_without_checks_runs() {
         assert!(ready <= 1 || cluster.now.since(begun) >= Millis::from_secs(1));
         cluster.now = cluster.now + Millis(if busy { 10 } else { 100 });
     }
-    assert!(cluster.now.since(begun) < Millis::from_secs(2), "one second for all, not for each");
+    assert!(cluster.now.since(begun) < Millis::from_secs(3), "only the first and the last wait");
 }
 
 #[test]

@@ -70,7 +70,11 @@ impl ApplyContext<'_> {
             alloc.health_since = at;
         }
         alloc.ready = report.ready && alloc.status == AllocStatus::Running;
-        if before.ready != alloc.ready {
+        // Reports are coalesced, so that none may show the time in which a task was down.
+        let is_ready_again = alloc.ready
+            && alloc.restarts() > before.restarts()
+            && self.state.has(Rule::ReadySinceRestart);
+        if before.ready != alloc.ready || is_ready_again {
             alloc.ready_since = at;
         }
         let cause = alloc.message.clone();

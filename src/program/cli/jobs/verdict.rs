@@ -83,7 +83,10 @@ pub(crate) fn evaluate(goal: &WaitTarget, status: &JobStatus, context: &Context)
             printable(&other.message)
         ));
     }
-    if counted && row.healthy + row.exited >= row.desired {
+    // A replica that crashes is ready for a moment after each start.
+    let progress = deployment.and_then(|known| known.progress.as_ref());
+    let unsettled = progress.map_or(0, |progress| row.up_to_date.saturating_sub(progress.ready));
+    if counted && row.healthy + row.exited >= row.desired + unsettled {
         return JobVerdict::Up(format_up(status, row.healthy + row.exited));
     }
     if counted && is_failing(status) {
@@ -564,6 +567,19 @@ mod tests {
         assert_eq!(scaled(2, 0), JobVerdict::Up("up: 2 of 2 running".into()));
         assert!(matches!(scaled(1, 0), JobVerdict::Waiting(_)));
         assert!(matches!(scaled(1, 1), JobVerdict::Failed(_)));
+    }
+
+    #[test]
+    fn scaling_after_a_failed_deployment_waits_for_min_healthy() {
+        let goal = WaitTarget { scaled: true, ..WaitTarget::new("web".parse().unwrap(), 2) };
+        for (ready, is_up) in [(1, false), (2, true)] {
+            let progress = json!({"wanted": 2, "updated": 2, "ready": ready, "old": 0});
+            let failed = deployment(json!({"status": "failed", "progress": progress}));
+            let more = json!({"healthy": 2, "deployments": [failed]});
+            let status = status_with("service", "running", more);
+            let verdict = evaluate(&goal, &status, &Context::for_tests());
+            assert_eq!(matches!(verdict, JobVerdict::Up(_)), is_up, "{verdict:?}");
+        }
     }
 
     #[test]
