@@ -12,6 +12,7 @@ use super::progress::{SettledReplicas, expendable_at, is_unpromoted};
 use super::replacements::ReplacementReadiness;
 use super::replicas::{RescheduleTime, is_backing_off, reschedule_time, was_stopped_for_update};
 use super::restarts::outdated_replicas;
+use super::scheduler::companions::{is_separated, stop_deadline};
 use super::scheduler::{PlacementRequest, refusal_when_empty};
 use super::slots::{ReplicaSlot, group, slots, vacant_replicas};
 use crate::model::allocation::{AllocStatus, Allocation, Health, StopReason};
@@ -249,7 +250,9 @@ impl<'s> ServicePass<'_, 's> {
         let unfit = self.runtime_deadline(alloc).filter(|from| *from <= now);
         let barred =
             node.and_then(|node| self.pass.state.projects().exclusion(&self.id.project, node));
-        let is_unfit = unfit.is_some() || barred.is_some() || self.is_separated(alloc);
+        let is_apart = is_separated(self.pass.state, self.policy.spec(), alloc);
+        let is_unfit =
+            unfit.is_some() || barred.is_some() || is_apart || self.has_lost_companion(alloc);
         if drained {
             Some(StopReason::Drained)
         } else {
@@ -258,16 +261,10 @@ impl<'s> ServicePass<'_, 's> {
         }
     }
 
-    /// Whether a job with which it has to run, or its group, is on other nodes now.
-    fn is_separated(&self, alloc: &Allocation) -> bool {
-        let group = self.pass.state.group_node(self.id, self.policy.spec());
-        if group.is_some_and(|node| *node != alloc.node) {
-            return true;
-        }
-        self.policy.spec().placement.with.iter().any(|other| {
-            let nodes = || self.pass.state.live_of(other).filter(|other| other.is_active());
-            nodes().next().is_some() && nodes().all(|other| other.node != alloc.node)
-        })
+    /// Whether it may no longer wait for a node on which it can follow a preempted job.
+    fn has_lost_companion(&self, alloc: &Allocation) -> bool {
+        let deadline = stop_deadline(self.pass.state, self.policy.spec(), alloc);
+        deadline.is_some_and(|at| at <= self.pass.inputs.now)
     }
 
     /// When to replace an allocation whose node lacks its runtime. None while its checks pass, or
@@ -321,7 +318,8 @@ impl<'s> ServicePass<'_, 's> {
     /// Plans a single replica, independently of the others.
     fn plan_replica(&mut self, index: u32, slot: &mut ReplicaSlot<'s>) {
         self.stop_replaced(index, slot);
-        let unfit = slot.desired().filter_map(|alloc| self.runtime_deadline(alloc));
+        let apart = |alloc| stop_deadline(self.pass.state, self.policy.spec(), alloc);
+        let unfit = slot.desired().flat_map(|a| [self.runtime_deadline(a), apart(a)]).flatten();
         for at in unfit.filter(|at| *at > self.pass.inputs.now).collect::<Vec<_>>() {
             self.pass.plan.schedule_replan(at);
         }
@@ -469,6 +467,11 @@ impl<'s> ServicePass<'_, 's> {
         // The allocation that it should have replaced still exists, and gets another replacement.
         if others.iter().any(|other| other.id < alloc.id && other.available()) {
             self.stop(slot, alloc, why);
+            return;
+        }
+        if self.has_lost_companion(alloc) {
+            self.ready -= u32::from(alloc.available() && self.ready > 0);
+            self.stop(slot, alloc, StopReason::NodeUnfit);
             return;
         }
         // The new version replaces it soon, or it is only a reserve.

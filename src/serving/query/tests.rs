@@ -21,6 +21,7 @@ use crate::view::allocation::AllocationState;
 use crate::view::job::JobState;
 
 mod anonymous_volumes;
+mod companions;
 mod exited;
 mod incidents;
 mod migrations;

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use crate::model::constraint::{Constraint, NodeProperty};
 use crate::model::gpu::{DEVICE_MILLI, MODEL_ATTRIBUTE};
 use crate::model::job::{JobKind, JobSpec, VolumeSource};
+use crate::model::name::JobId;
 use crate::model::node::{Node, NodeState};
 use crate::model::resources::{ByteSize, ResourceKind, Resources};
 use crate::model::time::{Millis, Timestamp};
@@ -18,6 +19,27 @@ const LISTED_ITEMS: usize = 3;
 
 /// A replica that fits and is not placed after this time is held back.
 const PLACED_WITHIN: Millis = Millis::from_secs(5);
+
+/// Names a replica of a service that runs on a node without a job of its `placement.with`.
+pub(crate) fn companion_warning(state: &State, id: &JobId, job: &Job) -> Option<String> {
+    if !job.active() || !matches!(job.spec().kind, JobKind::Service { .. }) {
+        return None;
+    }
+    let active = |id| state.live_of(id).filter(|alloc| alloc.is_active());
+    let spec = state.running_spec(job);
+    spec.placement.with.iter().find_map(|other| {
+        let nodes: BTreeSet<_> = active(other).map(|alloc| &alloc.node).collect();
+        let alloc = active(id).find(|alloc| !nodes.contains(&alloc.node))?;
+        let node = &alloc.node;
+        let remedy = if state.stays_with_data(id, spec) || state.stays_with_anonymous(alloc) {
+            format!("it stays with its data; move that, or pin {other} to {node}")
+        } else {
+            format!("it moves when a node of {other} can take it; see: orch status {other}")
+        };
+        let replica = format!("{}.{}", id.name, alloc.index);
+        Some(format!("{replica} runs on {node} without {other} (placement.with): {remedy}"))
+    })
+}
 
 /// Why a replica that fits is not placed: its node is reserved for a job that has waited longer.
 pub(crate) fn held_back(state: &State, now: Timestamp, job: &Job) -> Option<String> {

@@ -4,6 +4,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use super::companions::follows;
 use super::{Fleet, PlacementRequest};
 use crate::model::allocation::Allocation;
 use crate::model::name::{AllocId, ProjectName};
@@ -122,7 +123,7 @@ impl<'s> ProjectAccounts<'s> {
     }
 
     /// Whether a replica may preempt an allocation of lower priority. A replica on borrowed
-    /// capacity never preempts one that a guarantee covers.
+    /// capacity never preempts one that a guarantee covers, and none a job that it follows.
     pub(super) fn outranks(
         &mut self,
         request: &PlacementRequest<'s>,
@@ -131,6 +132,7 @@ impl<'s> ProjectAccounts<'s> {
         let own = &request.id.project;
         let theirs = &alloc.job.project;
         self.state.priorities_decide(own, theirs)
+            && !follows(self.state, request.spec, &alloc.job)
             && (self.cover(theirs).is_borrowed(alloc.id) || self.is_covered(request))
     }
 

@@ -4,6 +4,7 @@
 //! `explain` for why none is, at `view` for what is kept between passes.
 
 mod accounts;
+pub(crate) mod companions;
 mod explain;
 mod fleet;
 mod fragmentation;

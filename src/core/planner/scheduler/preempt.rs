@@ -7,6 +7,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use super::companions::follows;
 use super::fleet::{Fleet, FleetJobView, add_replica};
 use super::gpus::tightest_devices;
 use super::harm::VictimCosts;
@@ -290,6 +291,7 @@ impl<'s> Fleet<'s> {
         alloc.is_active()
             && !self.preemption.victims.contains(&alloc.id)
             && *theirs != request.id.project
+            && !follows(self.state, request.spec, &alloc.job)
             && self.accounts.cover(theirs).is_borrowed(alloc.id)
     }
 
