@@ -1,6 +1,7 @@
 //! Replicas follow their volumes, on nodes with disks that can be lost.
 
 mod backups;
+mod dead_engines;
 mod first_copies;
 mod handovers;
 mod history;

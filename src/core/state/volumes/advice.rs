@@ -22,7 +22,9 @@ pub(super) fn recover_advice(project: &ProjectName) -> String {
 /// What to do about a node that has not listed its volumes.
 pub(super) fn listing_advice(node: &NodeName, is_connected: bool) -> String {
     if is_connected {
-        return "if that takes more than a few minutes, check its agent and its engine".to_owned();
+        return "if that takes more than a few minutes, check its agent and its engine, or continue \
+                without the volumes of that engine: restart the agent with --runtime process"
+            .to_owned();
     }
     format!("check its agent and its engine, or if it is gone for good: orch node remove {node}")
 }

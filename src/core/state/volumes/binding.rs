@@ -495,43 +495,6 @@ impl State {
         Ok(copies.map(|(id, _)| id).collect())
     }
 
-    /// A node that has yet to list its volumes. Without `in_any_state`, only a ready one counts.
-    pub(super) fn awaited_node(&self, in_any_state: bool) -> Option<&NodeName> {
-        let is_ready =
-            |name: &NodeName| self.node(name).is_some_and(|node| node.state == NodeState::Ready);
-        self.volumes.awaited.iter().find(|name| in_any_state || is_ready(name))
-    }
-
-    /// A node that has gone down without listing its volumes, and may have the data of one that no
-    /// job is known to have used. The volume or a version with it has to be from the time of that
-    /// node, since a dead one would otherwise hold up every new job with a volume.
-    pub(super) fn node_with_older_copy(
-        &self,
-        replica: Replica<'_>,
-        mount: &VolumeUse,
-    ) -> Option<&NodeName> {
-        if !self.has(Rule::StrictCopyChoice)
-            || self.volumes.awaited.is_empty()
-            || !replica.needs_the_one_copy(mount)
-        {
-            return None;
-        }
-        if let Some(volume) = self.volumes.get(&mount.id) {
-            let is_older = volume.origin == RecordOrigin::Upgrade && volume.users.is_empty();
-            return if is_older { self.awaited_node(true) } else { None };
-        }
-        if !self.volumes.former_copies(&mount.id).is_empty() {
-            // An operator has given up its data.
-            return None;
-        }
-        let job = self.job(replica.job)?;
-        let has_volume = |spec: &JobSpec| self.volume_uses(spec).iter().any(|it| it.id == mount.id);
-        let first = job.versions.iter().find(|known| has_volume(&known.spec));
-        let submitted_at = first.unwrap_or(job.current()).at;
-        let mut awaited = self.volumes.awaited.iter();
-        awaited.find(|name| self.node(name).is_some_and(|node| submitted_at < node.state_since))
-    }
-
     /// The only one of these copies whose node the job's constraints allow.
     fn chosen<'c>(&self, spec: &JobSpec, copies: &[&'c CopyId]) -> Option<&'c CopyId> {
         let mut allowed = copies.iter().filter(|copy| {

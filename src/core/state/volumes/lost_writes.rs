@@ -217,7 +217,12 @@ impl ApplyContext<'_> {
         table.without_copy.clear();
         // A node that has only just connected has not listed its copies yet.
         self.work.add_each(self.state.nodes.len(), cost::LOOKUP);
+        let listed = self.state.nodes().filter(|node| self.state.keeps_last_listing(node));
+        let listed: Vec<_> = listed.map(|node| node.name.clone()).collect();
         self.state.await_listings(std::iter::empty());
+        for node in &listed {
+            self.state.volumes.awaited.remove(node);
+        }
         // After this event the leader asks for those listings, and the planner tries all replicas
         // again, whichever node it names.
         let first = self.state.nodes().next().map(|node| node.name.clone());

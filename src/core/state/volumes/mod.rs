@@ -3,15 +3,17 @@
 //! A record outlives jobs and nodes. Agents hold the data; the leader records what they list
 //! (`change`). `binding` decides where a replica may run, `replicas` follows allocations, `moves`
 //! takes copies to other nodes, and `recovery` makes the records after an upgrade or a restore.
-//! `handover` covers the moves that those records lack, and `lost_writes` the nodes. `history`
-//! keeps where copies came from, and `returns` withholds those that come back. An operator decides
-//! among several copies with `choice`, to which `advice` leads. `dropped` records the data that a
-//! new version leaves unused, with `renames` for new jobs, and `writers` the databases in volumes.
-//! `turns` keeps their writers first. `frameworks` and `system` cover the jobs that no copy binds
-//! to a node. `marks` notices a host that was rolled back. `operations` has the restores, uploads,
-//! removals and recoveries. Start at `table`.
+//! `awaited` has the nodes that have yet to confirm those records, `handover` the moves that they
+//! lack, and `lost_writes` the nodes. `history` keeps where copies came from, and `returns`
+//! withholds those that come back. An operator decides among several copies with `choice`, to which
+//! `advice` leads. `dropped` records the data that a new version leaves unused, with `renames` for
+//! new jobs, and `writers` the databases in volumes. `turns` keeps their writers first.
+//! `frameworks` and `system` cover the jobs that no copy binds to a node. `marks` notices a host
+//! that was rolled back. `operations` has the restores, uploads, removals and recoveries. Start at
+//! `table`.
 
 mod advice;
+mod awaited;
 mod binding;
 mod change;
 mod choice;

@@ -8,7 +8,6 @@ use crate::model::container::COMPOSE_SERVICE_LABEL;
 use crate::model::directory_volume::SEND_FILES_LABEL;
 use crate::model::job::{JobKind, JobSpec, TaskSpec, VolumeSource};
 use crate::model::name::{JobId, NodeName, ProjectName};
-use crate::model::node::NodeState;
 use crate::model::volume::{VolumeId, VolumeUse};
 use crate::state::volumes::{MountStorage, UnusedData, VolumeUser};
 use crate::state::{Job, State};
@@ -217,13 +216,13 @@ pub(crate) fn unlisted_nodes(state: &State, spec: &JobSpec) -> Option<String> {
     let new = uses.find(|one| !one.is_disposable && table.get(&one.id).is_none())?;
     let unlisted = state.nodes().filter(|node| {
         let was_down = table.writes_lost_at().is_some_and(|at| node.state_since <= at);
-        node.state != NodeState::Ready
+        state.outage_since(node).is_some()
             && (table.awaited().contains(&node.name) || (was_down && node.lists_volumes()))
     });
     let nodes = nodes_in_words(unlisted.map(|node| &node.name).collect())?;
     Some(format!(
         "volume {} starts empty, but may have data on {nodes}, whose volumes were not listed since \
-         the upgrade or restore; to use that data, start the agent there before this job",
+         the upgrade or restore; to use that data, start the agent and its engine there first",
         new.id.name
     ))
 }

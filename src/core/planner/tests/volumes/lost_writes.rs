@@ -15,7 +15,7 @@ fn restored(old: Site) -> Site {
     site
 }
 
-fn recovered(mut site: Site) -> Site {
+pub(super) fn recovered(mut site: Site) -> Site {
     let name = "s1".parse().unwrap();
     let survivor = Server { id: 1, name, rpc_addr: String::new(), api_addr: String::new() };
     let request =
@@ -25,7 +25,7 @@ fn recovered(mut site: Site) -> Site {
     site
 }
 
-fn founded() -> Site {
+pub(super) fn founded() -> Site {
     let mut site = Site::new(5);
     site.cluster.apply(Command::FoundCluster { cluster_id: 1 });
     site
