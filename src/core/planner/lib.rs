@@ -46,7 +46,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub use self::incremental::Planner;
 pub use self::mass_loss::MassLoss;
 use self::pass::Pass;
-pub use self::pass::{node_reservation, plan, plan_with};
+pub use self::pass::{node_reservation, plan, plan_with, unplaced_in_order};
 pub use self::replacements::{NodeImages, PrefetchStatus, Replacement, Replacements};
 pub use self::replicas::{
     GROUP_PLACEMENT_DELAY, RescheduleTime, desired_replicas, reschedule_time,

@@ -1,14 +1,14 @@
 //! One pass: runs all planners, places the replicas they request, and returns the commands.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::replicas::was_stopped_for_update;
 use super::scheduler::{
     Fleet, FleetView, NodeRefusal, NodeRefusals, PlacementRequest, PreparedNodes,
 };
 use super::{
-    Plan, PlanInputs, PlanScope, cleanup, deployments, drain, liveness, probation, queue, releases,
-    replicas, restarts, runs,
+    Plan, PlanInputs, PlanScope, Unplaced, cleanup, deployments, drain, liveness, probation, queue,
+    releases, replicas, restarts, runs,
 };
 use crate::limits::STOPS_PER_COMMAND_MAX;
 use crate::model::allocation::{Allocation, Desired, StopReason};
@@ -148,6 +148,46 @@ pub fn plan_with(
     inputs: &PlanInputs,
     scope: &PlanScope,
 ) -> Plan {
+    let (mut plan, requests) = run_planners(kept, state, inputs, scope);
+    if !requests.is_empty() {
+        let fleet = Fleet::with_view(state, std::mem::take(kept));
+        *kept = queue::place(fleet, state, &requests, &mut plan).into_view();
+    } else if !plan.only_nodes {
+        kept.observe(state);
+    }
+    plan
+}
+
+/// The jobs with unplaced replicas, where each scope gets the capacity that earlier ones have left;
+/// none while nodes change. Only the requests of one scope are in memory at a time.
+pub fn unplaced_in_order<'s>(
+    state: &'s State,
+    inputs: &'s PlanInputs,
+    scopes: impl Iterator<Item = PlanScope>,
+) -> Option<BTreeMap<JobId, Unplaced>> {
+    let mut fleet = None;
+    let mut unplaced = BTreeMap::new();
+    for scope in scopes {
+        let (mut plan, requests) = run_planners(&mut FleetView::default(), state, inputs, &scope);
+        if plan.only_nodes {
+            return None;
+        }
+        if !requests.is_empty() {
+            let before = fleet.unwrap_or_else(|| Fleet::new(state));
+            fleet = Some(queue::place(before, state, &requests, &mut plan));
+        }
+        unplaced.extend(plan.unplaced.into_iter().filter(|(id, _)| scope.jobs.contains(id)));
+    }
+    Some(unplaced)
+}
+
+/// A plan without placements, and the replicas that need a node.
+fn run_planners<'s>(
+    kept: &mut FleetView,
+    state: &'s State,
+    inputs: &'s PlanInputs,
+    scope: &PlanScope,
+) -> (Plan, Vec<PlacementRequest<'s>>) {
     let view = std::mem::take(kept);
     let plan = Plan::default();
     let requests = Vec::new();
@@ -173,7 +213,7 @@ pub fn plan_with(
         // The consequences are planned on the new state.
         pass.plan.only_nodes = true;
         *kept = pass.view;
-        return pass.plan;
+        return (pass.plan, Vec::new());
     }
     runs::plan_timers(&mut pass);
     let jobs = pass.jobs(scope);
@@ -220,8 +260,7 @@ pub fn plan_with(
             plan.commands.push(Command::StopAllocs { stops: stops.to_vec() });
         }
     }
-    queue::place(kept, state, &requests, &mut plan);
-    plan
+    (plan, requests)
 }
 
 /// Whether its replicas may have to move because of other jobs, or of its project's constraints.

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 use super::Plan;
 use super::replicas::was_stopped_for_update;
 use super::scheduler::{
-    EquivalenceKey, Fleet, FleetView, NodeRefusal, NodeRefusals, PendingCapacity, PlacementRequest,
+    EquivalenceKey, Fleet, NodeRefusal, NodeRefusals, PendingCapacity, PlacementRequest,
     ReservedNodes,
 };
 use crate::limits::{
@@ -37,17 +37,17 @@ struct QueueRank {
     in_time: bool,
 }
 
-struct QueueEntry<'s> {
-    request: &'s PlacementRequest<'s>,
+struct QueueEntry<'r, 's> {
+    request: &'r PlacementRequest<'s>,
     /// If it is the first run of a gang: all of them.
-    gang: Option<&'s [PlacementRequest<'s>]>,
+    gang: Option<&'r [PlacementRequest<'s>]>,
     rank: QueueRank,
     since: Timestamp,
     /// Since when its job is overdue; only one replica of a job is.
     overdue: Option<Timestamp>,
 }
 
-type Queues<'s> = BTreeMap<&'s ProjectName, VecDeque<QueueEntry<'s>>>;
+type Queues<'r, 's> = BTreeMap<&'s ProjectName, VecDeque<QueueEntry<'r, 's>>>;
 
 /// Since when a replica has been waiting for a placement.
 fn waiting_since(state: &State, request: &PlacementRequest<'_>) -> Timestamp {
@@ -71,7 +71,7 @@ fn overdue_since(
     Some(last + Millis(OVERDUE_MS)).filter(|at| *at <= request.now && request.replaced().is_none())
 }
 
-fn build_queues<'s>(state: &'s State, requests: &'s [PlacementRequest<'s>]) -> Queues<'s> {
+fn build_queues<'r, 's>(state: &'s State, requests: &'r [PlacementRequest<'s>]) -> Queues<'r, 's> {
     // Among whom priorities decide: a project with a quota, or all without one.
     let circle = |request: &PlacementRequest<'s>| {
         Some(&request.id.project).filter(|own| state.projects().has_quota(own))
@@ -119,20 +119,17 @@ fn build_queues<'s>(state: &'s State, requests: &'s [PlacementRequest<'s>]) -> Q
     queues
 }
 
-/// Finds a node for each replica, in order.
+/// Finds a node for each replica, in order, and returns the fleet with those placements.
 pub(super) fn place<'s>(
-    view: &mut FleetView,
+    fleet: Fleet<'s>,
     state: &'s State,
-    requests: &'s [PlacementRequest<'s>],
+    requests: &[PlacementRequest<'s>],
     plan: &mut Plan,
-) {
-    if requests.is_empty() {
-        return view.observe(state);
-    }
+) -> Fleet<'s> {
     let mut queues = build_queues(state, requests);
     let mut round = PlacementRound {
         state,
-        fleet: Fleet::with_view(state, std::mem::take(view)),
+        fleet,
         plan,
         placements: Placements::default(),
         size_bytes: 0,
@@ -153,14 +150,14 @@ pub(super) fn place<'s>(
     round.for_each_in_order(queues, |round, one| round.place(&one));
     round.flush();
     round.resolve_gang_deadlock();
-    *view = round.fleet.into_view();
+    round.fleet
 }
 
 /// The placements of one pass.
-struct PlacementRound<'p, 's> {
+struct PlacementRound<'r, 's> {
     state: &'s State,
     fleet: Fleet<'s>,
-    plan: &'p mut Plan,
+    plan: &'r mut Plan,
     placements: Placements,
     /// Their approximate size in the log.
     size_bytes: usize,
@@ -169,21 +166,21 @@ struct PlacementRound<'p, 's> {
     /// By the job for which they are preempted.
     victims: BTreeMap<&'s JobId, Vec<AllocId>>,
     /// The missing runs of gangs that are overdue, while their others run.
-    stalled_gangs: Vec<&'s [PlacementRequest<'s>]>,
+    stalled_gangs: Vec<&'r [PlacementRequest<'s>]>,
 }
 
-impl<'s> PlacementRound<'_, 's> {
+impl<'r, 's> PlacementRound<'r, 's> {
     /// Dequeues the replicas of all projects in fair-share order, which changes with each
     /// placement.
     fn for_each_in_order(
         &mut self,
-        mut queues: Queues<'s>,
-        mut take: impl FnMut(&mut Self, QueueEntry<'s>),
+        mut queues: Queues<'r, 's>,
+        mut take: impl FnMut(&mut Self, QueueEntry<'r, 's>),
     ) {
         if queues.len() == 1 {
             return queues.into_values().flatten().for_each(|one| take(self, one));
         }
-        let turn = |fleet: &mut Fleet<'s>, queue: &VecDeque<QueueEntry<'s>>| {
+        let turn = |fleet: &mut Fleet<'s>, queue: &VecDeque<QueueEntry<'r, 's>>| {
             let QueueEntry { request, rank, since, .. } = queue.front()?;
             let share = fleet.share(&request.id.project);
             Some(Reverse((*rank, share, *since, &request.id.project)))
@@ -197,7 +194,7 @@ impl<'s> PlacementRound<'_, 's> {
         }
     }
 
-    fn place(&mut self, QueueEntry { request, gang, overdue, .. }: &QueueEntry<'s>) {
+    fn place(&mut self, QueueEntry { request, gang, overdue, .. }: &QueueEntry<'r, 's>) {
         if let Some(gang) = gang {
             return self.place_gang(request.id, gang, *overdue);
         }
@@ -237,7 +234,7 @@ impl<'s> PlacementRound<'_, 's> {
     fn place_gang(
         &mut self,
         id: &'s JobId,
-        gang: &'s [PlacementRequest<'s>],
+        gang: &'r [PlacementRequest<'s>],
         overdue: Option<Timestamp>,
     ) {
         match self.fleet.place_gang(gang, overdue) {

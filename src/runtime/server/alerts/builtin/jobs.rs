@@ -1,5 +1,6 @@
 //! Rules on jobs, their deployments and their runs. A job has at most one alert of each failure.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -18,7 +19,7 @@ use crate::model::volume_move::MovePhase;
 use crate::planner::dependencies::waits_for;
 use crate::planner::progress::{awaited_set_size, progress};
 use crate::planner::sources::is_failing_successor;
-use crate::planner::{PlanInputs, PlanScope, desired_replicas, plan};
+use crate::planner::{PlanInputs, PlanScope, desired_replicas, unplaced_in_order};
 use crate::series::names::{INSTANCE, REPLICA};
 use crate::state::projects::PlacementBlock;
 use crate::state::runs::Run;
@@ -233,8 +234,7 @@ const PLANNED_REPLICAS: usize = 20_000;
 
 pub(super) fn unplaced(input: &RuleInput) -> Vec<Condition> {
     let state = &*input.state;
-    let mut scopes = BTreeMap::<usize, PlanScope>::new();
-    let mut missing = 0;
+    let mut jobs = Vec::new();
     for (id, job) in state.jobs().filter(|(_, job)| job.active()) {
         // Batch work normally waits for the capacity that its own tasks use.
         let is_idle = || state.live_of(id).next().is_none();
@@ -248,18 +248,21 @@ pub(super) fn unplaced(input: &RuleInput) -> Vec<Condition> {
             JobKind::Framework => false,
         };
         if may_wait && input.is_watched(id, job) && waits_for(state, job).is_none() {
-            scopes.entry(missing / PLANNED_REPLICAS).or_default().jobs.insert(id.clone());
-            missing += (job.replicas() as usize).saturating_sub(state.live_count(id));
+            jobs.push((id, job));
         }
     }
-    let mut waiting = BTreeMap::new();
-    for scope in scopes.values() {
-        let planned = plan(state, &PlanInputs { now: input.now, ..PlanInputs::default() }, scope);
-        if planned.only_nodes {
-            return input.firing.clone();
-        }
-        waiting.extend(planned.unplaced.into_iter().filter(|(id, _)| scope.jobs.contains(id)));
+    // Earlier groups get the capacity, as in the placement queue.
+    jobs.sort_by_key(|(_, job)| (Reverse(job.spec().priority), job.current().at));
+    let mut scopes = BTreeMap::<usize, PlanScope>::new();
+    let mut missing = 0;
+    for (id, job) in jobs {
+        scopes.entry(missing / PLANNED_REPLICAS).or_default().jobs.insert(id.clone());
+        missing += (job.replicas() as usize).saturating_sub(state.live_count(id));
     }
+    let inputs = PlanInputs { now: input.now, ..PlanInputs::default() };
+    let Some(waiting) = unplaced_in_order(state, &inputs, scopes.into_values()) else {
+        return input.firing.clone();
+    };
     waiting
         .iter()
         .map(|(id, unplaced)| {

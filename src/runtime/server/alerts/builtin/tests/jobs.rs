@@ -192,6 +192,22 @@ fn replicas_are_unplaced_until_a_node_joins() {
 }
 
 #[test]
+fn jobs_that_are_planned_in_different_groups_do_not_get_the_same_capacity() {
+    let mut s = Scenario::new(&["n1"]);
+    for (name, keys) in [
+        ("a", "replicas: 1, resources: { memory: 6Gi }, priority: 40"),
+        ("b", "replicas: 20000, resources: { memory: 9Gi }"),
+        ("c", "replicas: 1, resources: { memory: 6Gi }, priority: 60"),
+    ] {
+        let text = format!("{{ job: {name}, command: [serve], {keys} }}");
+        let spec = orch_jobfile::read(&text, orch_jobfile::Format::Yaml).unwrap().remove(0);
+        s.apply(Command::SubmitJob { spec: Arc::new(spec), if_version: None });
+    }
+    let found = s.conditions("ReplicasUnplaced");
+    assert_eq!(Vec::from_iter(found.iter().map(|one| one.label("orch_job"))), ["a", "b"]);
+}
+
+#[test]
 fn a_deployment_is_stuck_after_its_deadline() {
     let keys = "replicas: 1\nupdate: { deadline: 5m, auto_revert: false }";
     let mut s = service(&["n1"], keys);
