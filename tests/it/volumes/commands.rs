@@ -110,6 +110,24 @@ fn a_restore_leaves_the_old_or_the_new_contents_at_any_time() {
 }
 
 #[test]
+fn an_agent_that_returns_before_its_node_is_lost_lists_its_volumes() {
+    let mut cluster = Cluster::secure(1);
+    cluster.agent("n1", &["--runtime", "process"]);
+    let shell = Shell::admin(&cluster);
+    // The listing that follows its start ends during `min_healthy`.
+    cluster.run(
+        "job: db\nreplicas: 1\ncommand: sleep 600\nshutdown_delay: 0s\nvolumes: ['data:d']\n\
+         update: { min_healthy: 1500ms }\n",
+    );
+    shell.wait("orch volume status data | grep present");
+    cluster.kill("n1");
+    let data = cluster.member("n1").data_dir.display().to_string();
+    shell.run(&format!("rm -r {data}/volumes/data")).ok();
+    cluster.start_member("n1");
+    shell.wait("orch events | grep 'volume data .*missing: n1'");
+}
+
+#[test]
 fn a_pause_ends_with_its_client_or_agent_and_restarts_nothing() {
     let key = format!("paused{}", std::process::id());
     let check = "healthcheck: { test: [CMD, 'true'], interval: 200ms, timeout: 30s, retries: 1 }";

@@ -430,7 +430,7 @@ mod tests {
         let peer = |(name, age): &(&str, u64)| {
             let last_heartbeat =
                 watch::channel(LastHeartbeat { at: now - seconds(*age), stats: None }).1;
-            let peer = AgentPeer { last_heartbeat, connected: true };
+            let peer = AgentPeer { last_heartbeat, connected: true, reconnection: None };
             (name.parse().expect("a valid name"), peer)
         };
         ages.iter().map(peer).collect()

@@ -13,6 +13,7 @@ use futures::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep_until};
 
 use super::staging::{end_staged, ending_requests};
+use crate::agents::hub::AgentPeers;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
 use crate::consensus::{Consensus, ProposeError};
 use crate::env::fault;
@@ -65,6 +66,8 @@ struct ListingSchedule {
     due: BTreeMap<NodeName, Instant>,
     /// The last event that was read.
     cursor: Option<u64>,
+    /// The last reconnection of an agent that was noticed.
+    reconnection: Option<u64>,
 }
 
 impl ListingSchedule {
@@ -73,13 +76,20 @@ impl ListingSchedule {
         self.due.entry(node.clone()).and_modify(|known| *known = at.min(*known)).or_insert(at);
     }
 
-    fn follow(&mut self, state: &State) {
+    fn follow(&mut self, state: &State, peers: &AgentPeers) {
         let table = state.volumes();
         // A move of anonymous volumes has no record of a volume, and may leave staged copies.
         let is_unused = table.is_empty() && table.moves().next().is_none();
         if is_unused && table.awaited().is_empty() && table.writes_lost_at().is_none() {
             *self = Self::default();
             return;
+        }
+        // An agent that returns before its node is lost causes no event. A new leader asks all nodes
+        // once, so that their first connections don't count.
+        let noticed = self.reconnection;
+        for (node, peer) in peers.iter().filter(|(_, peer)| peer.reconnection > noticed) {
+            self.reconnection = self.reconnection.max(peer.reconnection);
+            self.add(node, BATCH_DELAY);
         }
         let events =
             self.cursor.replace(state.last_event()).and_then(|at| state.events_after(at).ok());
@@ -139,6 +149,7 @@ impl Controller for VolumeListings {
     fn run<'a>(&'a mut self, _: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
         Box::pin(async move {
             let mut views = self.consensus.views();
+            let mut peers = self.agents.inner.peers.clone();
             let mut schedule = ListingSchedule::default();
             let mut asked = BTreeSet::new();
             let mut answers = FuturesUnordered::new();
@@ -147,7 +158,8 @@ impl Controller for VolumeListings {
                 Instant::now() + self.agents.inner.config.node_timeout.as_duration() * 2;
             loop {
                 let state = views.borrow_and_update().state.clone();
-                schedule.follow(&state);
+                let connected = peers.borrow_and_update().clone();
+                schedule.follow(&state, &connected);
                 let now = Instant::now();
                 let due =
                     schedule.due.extract_if(.., |node, at| *at <= now && !asked.contains(node));
@@ -181,7 +193,11 @@ impl Controller for VolumeListings {
                 };
                 let changed = async {
                     // Reads the events of a while together.
-                    let changed = views.changed().await;
+                    let changed = tokio::select! {
+                        biased;
+                        changed = views.changed() => changed,
+                        Ok(()) = peers.changed() => Ok(()),
+                    };
                     tokio::time::sleep(BATCH_DELAY).await;
                     changed
                 };
@@ -365,10 +381,35 @@ fn recorded(state: &State, node: &NodeName, volumes: Vec<EngineVolume>) -> Vec<F
 
 #[cfg(test)]
 mod tests {
+    use tokio::sync::watch;
+
     use super::*;
+    use crate::agents::hub::{AgentPeer, LastHeartbeat};
     use crate::model::time::Timestamp;
     use crate::rpc::v1::VolumeHandover;
     use crate::state::Stamp;
+
+    #[tokio::test]
+    async fn a_node_is_asked_once_for_each_reconnection_and_not_for_its_first_connection() {
+        let mut state = State::default();
+        let mut spec = Node::example("n1").spec;
+        spec.version = "0.4.0".into();
+        let name = spec.name.clone();
+        for command in [Command::RegisterNode { spec }, Command::RaiseFormat { format: 4 }] {
+            let stamp = Stamp { index: state.stamp().index + 1, at: Timestamp(1) };
+            state.apply_to_completion(stamp, &command.into()).reply.unwrap();
+        }
+        let mut schedule = ListingSchedule::default();
+        schedule.follow(&state, &AgentPeers::new());
+        for (reconnection, due) in [(None, 0), (Some(7), 1), (Some(7), 0), (Some(9), 1)] {
+            schedule.due.clear();
+            let (_, last_heartbeat) =
+                watch::channel(LastHeartbeat { at: Instant::now(), stats: None });
+            let peer = AgentPeer { last_heartbeat, connected: true, reconnection };
+            schedule.follow(&state, &AgentPeers::unit(name.clone(), peer));
+            assert_eq!(schedule.due.len(), due, "{reconnection:?}");
+        }
+    }
 
     #[test]
     fn only_a_move_of_another_cluster_or_from_before_a_recovery_is_unknown() {
