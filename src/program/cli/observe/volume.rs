@@ -267,7 +267,7 @@ async fn reset(name: &str, scope: &VolumeScope, context: &Context) -> Result<(),
 async fn confirm_nodes(context: &Context) -> Result<(), Failure> {
     context.client.send(ApiCall::new(Method::POST, ["volume-nodes", "confirm"])).await?;
     context.output.value(&serde_json::json!({ "confirmed": true }), || {
-        "confirmed; jobs no longer wait for nodes that the cluster has forgotten".to_owned()
+        "no job waits for nodes that the cluster has forgotten".to_owned()
     })
 }
 
