@@ -28,6 +28,7 @@ pub mod container;
 pub mod dependency;
 pub mod deployment;
 pub mod directory_volume;
+pub mod engine;
 pub mod expose;
 pub mod expression;
 pub mod fetch;

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::capability::{Capabilities, Capability};
+use super::engine::EngineFeature;
 use super::fetch::MESOS_SANDBOX;
 use super::job::{HealthCheck, LegacyEnvironment, TaskSpec, VolumeSource};
 use super::name::NodeName;
@@ -62,6 +63,10 @@ impl NodeSpec {
     pub const DETECTED_ARCH: &str = "arch.detected";
     /// The attribute of nodes that can't mount a part of a volume.
     pub const SUBPATHS: &str = "docker.subpaths";
+    /// The attribute of nodes whose agent looks for an engine, and has reached none since its start.
+    pub const ENGINE_CONNECTED: &str = "docker.connected";
+    /// The attribute with each [`EngineFeature`] that the node's engine lacks.
+    pub const ENGINE_LACKS: &str = "docker.lacks";
     /// The address of simulated nodes. It never resolves, so that no host gets their traffic.
     pub const SIMULATED_ADDRESS: &str = "simulated.invalid";
 
@@ -159,6 +164,11 @@ impl NodeSpec {
         ];
         if let Some((_, key)) = newer.into_iter().find(|(is_unsupported, _)| *is_unsupported) {
             return Some((key, "a newer agent"));
+        }
+        if let Some(missing) = self.attributes.get(Self::ENGINE_LACKS)
+            && let Some(needed) = EngineFeature::split(missing).find_map(|one| one.needed_by(task))
+        {
+            return Some(needed);
         }
         let has_own = task.volumes.iter().any(|volume| volume.source == VolumeSource::Own);
         let has_own = has_own.then_some("volume of its own");
@@ -274,6 +284,13 @@ pub struct Drain {
 }
 
 impl Node {
+    /// Since when the node lacks the engine that it had, also across a restart of its agent.
+    pub fn engine_down_since(&self) -> Option<Timestamp> {
+        let wants_engine =
+            self.has_engine() || self.attributes.contains_key(NodeSpec::ENGINE_CONNECTED);
+        if wants_engine && !self.runtimes.contains("docker") { self.runtimes_since } else { None }
+    }
+
     /// Whether new work may be placed on the node.
     pub fn is_schedulable(&self) -> bool {
         self.state == NodeState::Ready

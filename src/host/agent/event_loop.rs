@@ -174,8 +174,10 @@ async fn run_agent(
     let converge = AllocReconciler::new(known, offered, time.now(), clock.random());
     let mut spec = facts::node_spec(&config, identity.agent_id);
     spec.runtimes.extend(runtimes.fixed.iter().map(|runtime| runtime.name().to_owned()));
-    if let Some(Some((_, engine))) = &runtimes.docker {
-        facts::offer_engine(&mut spec, engine);
+    match &runtimes.docker {
+        Some(Some((_, engine))) => facts::offer_engine(&mut spec, engine),
+        Some(None) => facts::await_engine(&mut spec),
+        None => {}
     }
     let (spec, mut spec_watch) = watch::channel(spec);
     let (events, inbox) = mpsc::channel(AGENT_QUEUE_MAX);

@@ -11,6 +11,7 @@ use super::error::AgentError;
 use crate::limits::{MAP_KEY_BYTES_MAX, NODE_ATTRIBUTES_MAX, NODE_GPUS_MAX, NODE_TEXT_CHARS_MAX};
 use crate::model::agent::Config;
 use crate::model::capability::Capabilities;
+use crate::model::engine::EngineFeature;
 use crate::model::gpu::MODEL_ATTRIBUTE;
 use crate::model::node::NodeSpec;
 use crate::model::resources::Resources;
@@ -75,14 +76,26 @@ pub(super) fn node_spec(config: &Config, agent_id: u64) -> NodeSpec {
     }
 }
 
+/// Records that the agent looks for an engine, whose volumes are unknown until it answers.
+pub(super) fn await_engine(spec: &mut NodeSpec) {
+    spec.attributes.insert(NodeSpec::ENGINE_CONNECTED.to_owned(), "no".to_owned());
+}
+
 /// Adds what the engine offers.
 pub(super) fn offer_engine(spec: &mut NodeSpec, engine: &EngineFacts) {
     spec.runtimes.insert("docker".to_owned());
     spec.attributes.insert("docker.version".to_owned(), engine.version.clone());
+    spec.attributes.remove(NodeSpec::ENGINE_CONNECTED);
     if engine.has_subpaths {
         spec.attributes.remove(NodeSpec::SUBPATHS);
     } else {
         spec.attributes.insert(NodeSpec::SUBPATHS.to_owned(), "no".to_owned());
+    }
+    if engine.missing.is_empty() {
+        spec.attributes.remove(NodeSpec::ENGINE_LACKS);
+    } else {
+        let names = EngineFeature::join(&engine.missing);
+        spec.attributes.insert(NodeSpec::ENGINE_LACKS.to_owned(), names);
     }
     match engine.unenforced.as_str() {
         "" => drop(spec.attributes.remove("docker.limits")),

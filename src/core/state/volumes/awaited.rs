@@ -11,11 +11,6 @@ use crate::model::volume::VolumeUse;
 use crate::state::State;
 use crate::state::format::Rule;
 
-/// Since when an agent has lost its engine, without which it lists no volumes.
-fn engine_down_since(node: &Node) -> Option<Timestamp> {
-    if node.has_engine() && !node.runtimes.contains("docker") { node.runtimes_since } else { None }
-}
-
 impl State {
     /// Since when a node only holds up the volumes that may be older than its outage. A dead engine
     /// is one only after an upgrade: a restored or recovered state may lack the jobs of any volume.
@@ -25,7 +20,7 @@ impl State {
         }
         let knows_all_jobs = self.volumes.former_clusters.is_empty();
         if knows_all_jobs && self.has(Rule::StrictCopyChoice) {
-            engine_down_since(node)
+            node.engine_down_since()
         } else {
             None
         }
@@ -34,7 +29,7 @@ impl State {
     /// Whether a node can't list its volumes, but has done so since the lost writes: it was ready
     /// then, and so was awaited. Its later copies were placed, and have records.
     pub(super) fn keeps_last_listing(&self, node: &Node) -> bool {
-        engine_down_since(node).is_some()
+        node.engine_down_since().is_some()
             && Some(node.state_since) < self.volumes.writes_lost_at
             && !self.volumes.awaited.contains(&node.name)
     }

@@ -237,8 +237,11 @@ impl VolumeListings {
                 && volume.on(&node.name).any(|(_, copy)| copy.size.is_none())
         });
         let mark = state.has(Rule::CopyMarks);
+        // An agent that has started before its engine must not end the wait with half a listing.
+        let is_engine_awaited =
+            state.volumes().awaited().contains(&node.name) && node.engine_down_since().is_some();
         drop(state);
-        let has_containers = node.lists_volumes() && node.has_engine();
+        let has_containers = node.lists_volumes() && (node.has_engine() || is_engine_awaited);
         let has_processes =
             node.can(Capability::ChecksVolumes) && node.runtimes.contains("process");
         let mut volumes = Vec::new();

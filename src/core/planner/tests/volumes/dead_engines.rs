@@ -80,3 +80,20 @@ fn after_a_recovery_an_engine_that_has_never_answered_may_have_any_volume() {
     site.work();
     assert_eq!(site.nodes("db"), ["n1"]);
 }
+
+#[test]
+fn an_engine_stays_down_across_a_restart_of_its_agent_unless_that_wants_none() {
+    for wants_engine in [true, false] {
+        let mut site = recovered_later();
+        site.kill_engine();
+        let node = |site: &Site| site.cluster.state.node(&on("n0").node).unwrap().clone();
+        let mut spec = node(&site).spec;
+        spec.attributes.remove("docker.version");
+        if wants_engine {
+            spec.attributes
+                .insert(crate::model::node::NodeSpec::ENGINE_CONNECTED.into(), "no".into());
+        }
+        site.cluster.apply(Command::RegisterNode { spec });
+        assert_eq!(node(&site).engine_down_since().is_some(), wants_engine);
+    }
+}
