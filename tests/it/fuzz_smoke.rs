@@ -200,6 +200,13 @@ fn outputs_of_steps() {
 }
 
 #[test]
+fn log_lines_of_podman() {
+    let inputs = ["stdout F a b\n", "stderr P \n"];
+    let inputs = inputs.map(|rest| format!("2027-01-02T20:51:38.653033442+00:00 {rest}"));
+    feed(&inputs.map(Vec::from), readers::podman_log::feed);
+}
+
+#[test]
 fn inputs_of_proxies() {
     let inputs =
         ["GET /a;b/%2e./<?q=\" HTTP/1.1\r\na: <\r\n", "a:$apr1$s$aaaaaaaaaaaaaaaaaaaaaa\n"];

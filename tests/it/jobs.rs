@@ -257,7 +257,7 @@ tasks:
         .find(|container| container["Name"].as_str().is_some_and(|name| name.contains("web")))
         .expect("the web task");
     assert_eq!(web["HostConfig"]["ReadonlyRootfs"], true);
-    assert_eq!(web["HostConfig"]["CapDrop"], json!(["ALL"]));
+    assert_eq!(docker::capabilities(&web), 0);
     assert_eq!(web["Config"]["User"], "65534");
     cluster.orch(&["logs", "pair", "--task", "web"]).ok();
     cluster.orch(&["stop", "pair", "--purge"]).ok();

@@ -1,11 +1,11 @@
 //! Podman behind the socket where Docker's engine is expected, as `podman-docker` puts it there.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, kill_process};
 
-use crate::support::docker::{IMAGE, docker_at, make_image, read, wait_for_running};
+use crate::support::docker::{IMAGE, docker_at, make_image, read, require_image, wait_for_running};
 use crate::support::{Cluster, LONG, Process, wait_until};
 
 /// A Podman of the test's own.
@@ -69,6 +69,49 @@ impl Drop for Podman {
     }
 }
 
+/// A paused process, which continues when this is dropped.
+struct Paused(Pid);
+
+impl Drop for Paused {
+    fn drop(&mut self) {
+        let _ = kill_process(self.0, Signal::CONT);
+    }
+}
+
+/// Kills the only replica of a job while the engine's monitor of its container is paused, as on a
+/// busy host. The replica must not stay ready, and is restarted once the engine reports the exit.
+fn kill_unreported(cluster: &Cluster, socket: Option<&Path>, job: &str, container: &str) {
+    let found = read(socket, &format!("/containers/{container}/json")).unwrap();
+    let pid = |text: &str| Pid::from_raw(text.trim().parse().unwrap()).unwrap();
+    let process = found["State"]["Pid"].to_string();
+    let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap();
+    let monitor = pid(status.lines().find_map(|line| line.strip_prefix("PPid:")).unwrap());
+    let wait_for = |is_ready: bool, restarts: u32| {
+        wait_until(&format!("a replica with ready {is_ready}, {restarts} restarts"), LONG, || {
+            let rows = cluster.allocations(job)?;
+            let is_reached = rows[0]["ready"] == is_ready && rows[0]["restarts"] == restarts;
+            if is_reached { Ok(()) } else { Err(format!("{rows:?}")) }
+        });
+    };
+    let paused = Paused(monitor);
+    kill_process(monitor, Signal::STOP).unwrap();
+    kill_process(pid(&process), Signal::KILL).unwrap();
+    wait_for(false, 0);
+    drop(paused);
+    wait_for(true, 1);
+}
+
+#[test]
+fn a_replica_is_not_ready_while_docker_has_not_reported_its_exit() {
+    let image = require_image();
+    let cluster = Cluster::single("docker");
+    cluster.run(&format!(
+        "job: web\nreplicas: 1\nimage: {image}\ncommand: [sleep, '1000']\nstop_signal: SIGKILL\n"
+    ));
+    let rows = cluster.wait_healthy("web", 1);
+    kill_unreported(&cluster, None, "web", rows[0]["container_id"].as_str().unwrap());
+}
+
 #[test]
 fn podman_does_what_the_docker_engine_does() {
     let podman = Podman::start();
@@ -79,25 +122,29 @@ fn podman_does_what_the_docker_engine_does() {
     // What somebody else left in a state that Docker has no word for.
     podman.call(&["run", "--detach", "--name", "other", IMAGE, "sleep", "1000"]);
     podman.call(&["stop", "--time", "0", "other"]);
-    cluster.run(&format!(
-        "job: web\nreplicas: 2\nimage: {IMAGE}\ncommand: [sh, -c, \"echo hello; exec sleep 1000\"]\n\
-         stop_signal: SIGKILL\nresources: {{ cpu: 0.1, memory: 16Mi }}\n"
-    ));
-    let rows = cluster.wait_healthy("web", 2);
-    cluster.orch(&["logs", "web"]).ok().says(&["hello"]);
-    cluster.orch(&["exec", "web", "--", "echo", "inside"]).ok().says(&["inside"]);
-    let restore = "/v1/volumes/data/archive?node=n1&dry_run=true";
-    let refused = cluster.http("s1").json("PUT", restore, &().into());
-    assert!(refused.text().contains("runs Podman"), "{}", refused.text());
+    let job = |name: &str, script: &str, more: &str| {
+        format!(
+            "job: {name}\nreplicas: 1\nimage: {IMAGE}\ncommand: [sh, -c, '{script}; exec sleep 1000']\n\
+             stop_signal: SIGKILL\nresources: {{ cpu: 0.1, memory: 16Mi }}\n{more}"
+        )
+    };
+    // Podman stores the long line in parts, and the last one has no ending.
+    let script = "printf %020000d 7; echo; seq 3; printf last";
+    cluster.run(&job("web", script, "volumes: ['data:/data']"));
+    let rows = cluster.wait_healthy("web", 1);
+    wait_until("all lines", LONG, || {
+        let lines = cluster.orch(&["logs", "web"]).ok().stdout;
+        if lines == format!("{:020000}\n1\n2\n3\nlast\n", 7) { Ok(()) } else { Err(lines) }
+    });
+    cluster.submit(&job("logged", "true", "logging: { driver: syslog }"));
+    wait_until("the reason why it is not placed", LONG, || {
+        let said = cluster.orch(&["status", "logged"]).to_string();
+        if said.contains("no logging.driver without Docker") { Ok(()) } else { Err(said) }
+    });
     cluster.orch(&["network", "status"]).says(&["its engine is Podman"]);
     // One that ends is started again, in the container that it had.
     let id = rows[0]["container_id"].as_str().unwrap().to_owned();
-    podman.call(&["kill", &id]);
-    wait_until("it to be started again", LONG, || {
-        let rows = cluster.allocations("web")?;
-        let back = rows.iter().any(|row| row["restarts"] == 1 && row["health"] == "healthy");
-        if back { Ok(()) } else { Err(format!("{rows:?}")) }
-    });
+    kill_unreported(&cluster, Some(&podman.socket()), "web", &id);
     // An image that is nowhere is looked for in its registry, and named.
     let absent =
         "job: absent\nimage: 127.0.0.1:9/absent:1\nresources: { cpu: 0.1, memory: 16Mi }\n";
@@ -110,6 +157,19 @@ fn podman_does_what_the_docker_engine_does() {
             Err(said)
         }
     });
+    // A volume comes back from a file, with its owners.
+    let inside =
+        |script: &str| cluster.orch(&["exec", "web", "--", "sh", "-ec", script]).ok().stdout;
+    inside("cd /data; echo rows >a; mkfifo b; chown 70:71 . a; chmod 2750 . a");
+    let files = "cd /data; stat -c '%n %f %u %g' . *; cat a";
+    let before = inside(files);
+    let file = cluster.path().join("data.tgz").display().to_string();
+    cluster.orch(&["volume", "save", "data", &file]).ok();
+    inside("touch /data/later");
+    cluster.orch(&["stop", "web", "--wait"]).ok();
+    cluster.orch(&["volume", "restore", "data", &file]).ok();
+    cluster.orch(&["start", "web"]).ok();
+    assert_eq!(inside(files), before);
     cluster.orch(&["stop", "web"]).ok();
     cluster.orch(&["stop", "absent"]).ok();
     wait_for_running(&podman.socket(), 0);

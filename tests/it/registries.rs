@@ -8,7 +8,7 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use crate::support::docker::{docker, require_image};
+use crate::support::docker::{docker, is_podman, require_image};
 use crate::support::{Cluster, LONG, LoopbackAddress, Process, wait_until};
 
 /// `s:ecret`, as `htpasswd -B` writes it.
@@ -49,7 +49,17 @@ impl Registry {
             "s:ecret",
             &registry.address,
         ];
-        wait_until("the registry to take a login", LONG, || docker(&log_in));
+        if is_podman() {
+            // Its API for logins insists on TLS.
+            let auths = serde_json::json!({ "auths": { &registry.address: { "auth": "bWU6czplY3JldA==" } } });
+            std::fs::create_dir(&login).unwrap();
+            std::fs::write(registry.login(), auths.to_string()).unwrap();
+            wait_until("the registry to listen", LONG, || {
+                TcpStream::connect(&registry.address).map_err(|error| error.to_string())
+            });
+        } else {
+            wait_until("the registry to take a login", LONG, || docker(&log_in));
+        }
         let image = registry.image();
         docker(&["tag", require_image(), &image]).unwrap();
         registry.push();

@@ -82,6 +82,7 @@ mod volumes;
 pub mod writer_probe;
 mod runtime_monitor;
 
+pub use docker::parse_podman_log;
 pub use error::AgentError;
 pub use event_loop::{run, run_reloading, run_with, stop_leftover_tasks};
 pub use facts::validate_config;

@@ -12,7 +12,7 @@ use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader, Read as _, Seek as _, SeekFrom};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::{Bytes, BytesMut};
 use tokio::sync::mpsc;
@@ -27,15 +27,18 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum number of attempts to list the files while they are being rotated.
 const SNAPSHOT_ATTEMPTS: usize = 5;
 
+/// The text in place of the files that were removed before their turn.
+const MISSED: &str = "lines are missing here: they were printed faster than they were read";
+
 /// One line of a log file, which may be a part of the task's line.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct LineFragment {
+pub struct LineFragment {
     /// Nanoseconds since 1970.
     pub(super) at: u64,
     /// Whether it is from standard error.
     pub(super) stderr: bool,
     /// The text without its line ending.
-    pub(super) text: Bytes,
+    pub text: Bytes,
     /// Whether the task's line ends with it.
     pub(super) complete: bool,
 }
@@ -48,6 +51,23 @@ impl LineFragment {
         let complete = text.ends_with(b"\n") || text.len() < BUFFER_BYTES;
         text.truncate(text.strip_suffix(b"\n").map_or(text.len(), <[u8]>::len));
         Self { at, stderr, text, complete }
+    }
+}
+
+/// Makes equal times distinct, since readers resume after the time of their last line. Podman gives
+/// one time to all lines that it reads at once.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct DistinctTimes {
+    last: u64,
+    repeats: u64,
+}
+
+impl DistinctTimes {
+    /// Adds a nanosecond for each directly preceding part with the same time.
+    pub(super) fn apply(&mut self, piece: LineFragment) -> LineFragment {
+        self.repeats = if piece.at == self.last { self.repeats + 1 } else { 0 };
+        self.last = piece.at;
+        LineFragment { at: piece.at.saturating_add(self.repeats), ..piece }
     }
 }
 
@@ -135,13 +155,26 @@ struct OpenLogFile {
     file: BufReader<File>,
     inode: u64,
     at: u64,
+    times: DistinctTimes,
 }
 
 impl OpenLogFile {
     fn open(path: &Path) -> Option<Self> {
         let file = File::open(path).ok()?;
         let inode = file.metadata().ok()?.ino();
-        Some(Self { file: BufReader::with_capacity(32 << 10, file), inode, at: 0 })
+        let file = BufReader::with_capacity(32 << 10, file);
+        Some(Self { file, inode, at: 0, times: DistinctTimes::default() })
+    }
+
+    /// Whether `next` has taken the place of this file, with no other one in between: it existed
+    /// when this one lost its name.
+    fn is_replaced_by(&self, next: &Self) -> bool {
+        let Ok(own) = self.file.get_ref().metadata() else { return false };
+        let Ok(created) = next.file.get_ref().metadata().and_then(|data| data.created()) else {
+            return false;
+        };
+        let unlinked = Duration::new(own.ctime().cast_unsigned(), own.ctime_nsec() as u32);
+        created.duration_since(UNIX_EPOCH).is_ok_and(|created| created <= unlinked)
     }
 
     fn seek(&mut self, to: u64) {
@@ -241,7 +274,9 @@ impl LogFiles {
         let mut follower = LogFollower { files, ..LogFollower::of(self.clone()) };
         let mut filter = LogFilter::new(query);
         let mut last_pass = false;
+        let mut last_at = 0;
         while follower.read_available(|line| {
+            last_at = line.at;
             scan.proceed(line.text.len())
                 && filter.push(line).into_iter().all(|line| scan.send(line))
         }) {
@@ -261,6 +296,11 @@ impl LogFiles {
                 std::thread::sleep(POLL_INTERVAL);
             }
             follower.rescan();
+            if follower.has_missed() {
+                let text = MISSED.into();
+                let gap = OutputLine { at: last_at + 1, text, gap: true, ..OutputLine::default() };
+                let _ = sink.blocking_send(gap);
+            }
         }
     }
 
@@ -272,11 +312,11 @@ impl LogFiles {
         scan: &mut LogScan<'_>,
     ) -> VecDeque<OpenLogFile> {
         let mut files = self.snapshot();
-        // The file and offset at which each of them starts.
-        let mut starts: VecDeque<(usize, u64)> = VecDeque::new();
+        // The file and offset at which each of them starts, and the times before it.
+        let mut starts: VecDeque<(usize, u64, DistinctTimes)> = VecDeque::new();
         let mut joiner = LineJoiner::default();
         let mut filter = LogFilter::new(query);
-        let mut begins: [Option<(usize, u64)>; 2] = [None, None];
+        let mut begins: [Option<(usize, u64, DistinctTimes)>; 2] = [None, None];
         let mut text = Vec::new();
         for (number, file) in files.iter_mut().enumerate() {
             loop {
@@ -288,7 +328,8 @@ impl LogFiles {
                 let Some(piece) = (self.parse)(&text) else { continue };
                 let stream = usize::from(piece.stderr);
                 let complete = piece.complete;
-                let begin = *begins[stream].get_or_insert((number, at));
+                let begin = *begins[stream].get_or_insert((number, at, file.times));
+                let piece = file.times.apply(piece);
                 // `any` would hide the remaining parts of a long line from the filter.
                 let selected = joiner.push(piece).into_iter().flat_map(|line| filter.push(line));
                 if selected.filter(|line| !line.more && !line.gap).count() > 0 {
@@ -302,12 +343,21 @@ impl LogFiles {
                 }
             }
         }
+        // The last line of a stream may have no line ending.
+        for line in joiner.rest() {
+            let begin = begins[usize::from(line.stderr)];
+            if !filter.push(line).is_empty() {
+                starts.extend(begin);
+            }
+        }
+        starts.drain(..starts.len().saturating_sub(lines));
         // After the last line, if none is requested.
-        let first = starts.iter().min().copied();
-        if let Some((number, at)) = first {
+        let first = starts.into_iter().min_by_key(|(number, at, _)| (*number, *at));
+        if let Some((number, at, times)) = first {
             files.drain(..number);
             for (i, file) in files.iter_mut().enumerate() {
                 file.seek(if i == 0 { at } else { 0 });
+                file.times = if i == 0 { times } else { DistinctTimes::default() };
             }
         } else if let Some(last) = files.pop_back() {
             files = VecDeque::from([last]);
@@ -342,7 +392,7 @@ impl LogFollower {
             while reading.next(&mut self.text) {
                 let Some(piece) = (self.log.parse)(&self.text) else { continue };
                 let mut goes_on = true;
-                for line in self.joiner.push(piece) {
+                for line in self.joiner.push(reading.times.apply(piece)) {
                     goes_on &= take(line);
                 }
                 if !goes_on {
@@ -368,6 +418,10 @@ impl LogFollower {
                 let mut newer = self.log.snapshot();
                 match newer.iter().position(|file| file.inode == inode) {
                     Some(at) => drop(newer.drain(..=at)),
+                    // Podman keeps no older file.
+                    None if self.log.old_files == 0 => {
+                        self.missed |= !newer.front().is_some_and(|next| last.is_replaced_by(next));
+                    }
                     None => self.missed = true,
                 }
                 self.files.extend(newer);
@@ -379,6 +433,11 @@ impl LogFollower {
     /// Whether files were removed unread since the last call.
     pub(super) fn has_missed(&mut self) -> bool {
         std::mem::take(&mut self.missed)
+    }
+
+    /// Whether a line has begun and has not ended.
+    pub(super) fn has_rest(&self) -> bool {
+        self.joiner.streams.iter().any(|line| line.begun)
     }
 
     /// The last lines, which have no line ending.
@@ -593,6 +652,40 @@ mod tests {
             seen.extend(std::iter::from_fn(|| lines.blocking_recv()).map(|line| line.at));
             assert_eq!(seen, (1..next.get()).collect::<Vec<_>>());
         });
+    }
+
+    #[test]
+    fn a_reader_resumes_among_lines_with_one_time() {
+        let log = Log::new();
+        log.write("10 1 a\n10 1 b\n10 1 c\n20 1+ last\n");
+        let all = log.lines(&query());
+        let after = OutputPosition::both(all[0].at);
+        assert_eq!(log.texts(&LogQuery { after, ..query() }), ["b", "c", "last"]);
+        assert_eq!(log.lines(&LogQuery { tail: Some(2), ..query() }), all[2..]);
+    }
+
+    #[test]
+    fn a_replaced_file_is_a_gap_only_if_another_came_between() {
+        let log = Log::new();
+        let replace = |text: &str| {
+            let next = log.dir.path().join("next");
+            fs::write(&next, text).unwrap();
+            fs::rename(next, log.path()).unwrap();
+        };
+        let created = || fs::metadata(log.path()).unwrap().created().unwrap();
+        replace("1 1 a\n");
+        let mut follower = LogFiles::new(log.path(), 0, parse).follower();
+        replace("2 1 b\n");
+        follower.rescan();
+        assert!(!follower.has_missed());
+        replace("3 1 c\n");
+        // File times advance in steps of some milliseconds.
+        let between = created();
+        while created() < between + Duration::from_millis(20) {
+            replace("4 1 d\n");
+        }
+        follower.rescan();
+        assert!(follower.has_missed());
     }
 
     #[test]

@@ -71,6 +71,8 @@ pub struct ListedTask {
 pub enum RuntimeNotice {
     /// One of the owner's tasks has changed.
     Task(TaskKey),
+    /// The process of one of them has exited, which the runtime may not show yet.
+    Exited(TaskKey),
     /// A container without orch's labels has changed, which may be an adopted one.
     Container(String),
 }

@@ -106,6 +106,7 @@ impl RuntimeMonitor {
                 Some(notice) = notices.recv() => {
                     let changed = match notice {
                         RuntimeNotice::Task(key) => converge::Event::Changed { key },
+                        RuntimeNotice::Exited(key) => converge::Event::Exited { key },
                         RuntimeNotice::Container(handle) => converge::Event::ContainerChanged { handle },
                     };
                     if self.events.send(Event::Reconcile(changed)).await.is_err() {

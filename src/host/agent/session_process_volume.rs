@@ -24,7 +24,7 @@ use super::session_permit::ContainerPermit;
 use super::sessions::{AgentSession, SessionFailure, disconnected};
 use super::volume_store::blocking;
 use crate::archive::volume::VolumeOrigin;
-use crate::archive::volume_directory;
+use crate::archive::volume_directory::{self, Pipes};
 use crate::limits::{SESSION_CHUNK_BYTES, VOLUME_STALL_MS};
 use crate::model::volume::VolumeId;
 use crate::rpc::v1::session_frame::Frame;
@@ -135,7 +135,7 @@ impl AgentSession {
         let path = runtime.volumes.path(name);
         let write = move || {
             let to = BufWriter::with_capacity(SESSION_CHUNK_BYTES, ChannelWriter(sink));
-            volume_directory::write(&origin, &path, to)
+            volume_directory::write(&origin, &path, Pipes::Omitted, to)
         };
         let work = tokio::spawn(async move {
             let _held = (locks, suspensions);

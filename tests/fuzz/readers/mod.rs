@@ -24,6 +24,7 @@ pub mod message;
 pub mod nats;
 pub mod netlink;
 pub mod pack_header;
+pub mod podman_log;
 pub mod policy;
 pub mod promql;
 pub mod proxy;
@@ -66,6 +67,7 @@ pub const ALL: &[(&str, Reader)] = &[
     ("nats", nats::feed),
     ("netlink", netlink::feed),
     ("pack_header", pack_header::feed),
+    ("podman_log", podman_log::feed),
     ("policy", policy::feed),
     ("promql", promql::feed),
     ("proxy", proxy::feed),

@@ -15,7 +15,7 @@ use tokio_stream::wrappers::TcpListenerStream;
 
 use super::leader::Leader;
 use super::{Agent, image, service, shell, task};
-use crate::support::docker::{docker, require_image};
+use crate::support::docker::{docker, is_podman, require_image};
 
 /// A server that answers each request with one status, or never.
 #[derive(Clone)]
@@ -307,7 +307,9 @@ async fn a_published_port_without_a_listener_takes_no_connection() {
     let fails = |report: &AllocReport| readiness(report).is_some_and(|result| !result.passing);
     let report = leader.report_that(1, "not ready", fails).await;
     let message = &readiness(&report).unwrap().message;
-    assert!(!report.ready && message.ends_with("nothing listens in the container"), "{message}");
+    // Docker's proxy accepts the connection; Podman has none.
+    let cause = if is_podman() { "connection refused" } else { "nothing listens in the container" };
+    assert!(!report.ready && message.contains(cause), "{message}");
     docker(&["exec", &pid(&report).unwrap(), "touch", "/go"]).unwrap();
     leader.report_that(1, "ready", |report| report.ready).await;
 }

@@ -16,7 +16,9 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::leader::Leader;
 use super::{Agent, batch, free_port, image, log_of, next, service, shell, task};
-use crate::support::docker::{docker, inspect, require_image, runs, wait_for_removal};
+use crate::support::docker::{
+    capabilities, docker, inspect, is_podman, require_image, runs, wait_for_removal,
+};
 
 fn running(report: &orch::model::allocation::AllocReport) -> bool {
     report.status == AllocStatus::Running
@@ -89,12 +91,17 @@ async fn a_container_has_all_that_its_task_asks_for() {
         (Some(64 << 20), Some(500_000_000))
     );
     assert_eq!(host["ReadonlyRootfs"], true);
-    assert_eq!(host["CapDrop"][0], "NET_RAW");
+    let net_raw = 1 << 13;
+    assert_eq!(capabilities(&container) & net_raw, 0);
+    let (any_address, sigint) = if is_podman() { ("0.0.0.0", "2") } else { ("", "SIGINT") };
     let bound = &host["PortBindings"]["80/tcp"][0];
-    assert_eq!((&bound["HostPort"], &bound["HostIp"]), (&port.to_string().into(), &"".into()));
+    assert_eq!(
+        (&bound["HostPort"], &bound["HostIp"]),
+        (&port.to_string().into(), &any_address.into())
+    );
     assert_eq!(host["LogConfig"]["Type"], "json-file");
     let config = &container["Config"];
-    assert_eq!(config["StopSignal"], "SIGINT");
+    assert_eq!(config["StopSignal"], sigint);
     assert_eq!(config["Labels"]["team"], "a");
     assert_eq!(config["Labels"]["orch.alloc"], "a1");
     let environment: Vec<_> =

@@ -128,8 +128,9 @@ volumes: { data: }
         .code(1)
         .says(&["outside this run", "nothing was changed"]);
     project.orch(&["run"]).ok();
-    let name = project.container("b")["HostConfig"]["NetworkMode"].take();
-    let internal = docker(&["network", "inspect", "-f", "{{.Internal}}", name.as_str().unwrap()]);
+    let joined = project.container("b")["NetworkSettings"]["Networks"].take();
+    let name = joined.as_object().unwrap().keys().next().unwrap();
+    let internal = docker(&["network", "inspect", "-f", "{{.Internal}}", name]);
     assert_eq!(internal.unwrap(), "true");
     project.orch(&["exec", "b", "--", "ping", "-c1", "a"]).ok();
 

@@ -145,3 +145,32 @@ fn results_are_copied_out_of_what_has_ended() {
         assert_eq!(text(here.path().join("result")), "42\n");
     }
 }
+
+#[test]
+fn a_copy_reaches_the_volumes_below_its_path_and_replaces_no_directory() {
+    let image = require_image();
+    let cluster = Cluster::single("docker");
+    let here = tempfile::tempdir().unwrap();
+    let local = |name: &str| here.path().join(name).display().to_string();
+    let make = "mkdir -p res/v/d; echo 1 >res/r; echo 2 >res/v/d/f; ln res/v/d/f res/v/g; \
+                echo wrong >res/x1; echo right >res/x\\[1]";
+    cluster.run(&format!(
+        "job: flow\nsteps:\n  make: {{ image: {image}, working_dir: /work, run: '{make}', \
+         volumes: [{{ type: volume, target: /work/res/v }}], artifacts: res }}\n  \
+         use: {{ image: {image}, working_dir: /work, needs: make, run: 'grep 2 res/v/g res/v/d/f', \
+         volumes: [{{ type: volume, target: /work/res/v }}] }}\n"
+    ));
+    cluster.run(&format!(
+        "job: work\nimage: {image}\nworking_dir: /\ncommand: [sh, -c, '{make}']\n\
+         volumes: [{{ type: volume, target: /res/v }}]\n"
+    ));
+    for path in ["/res", "/res/v", "/res/x[1]"] {
+        cluster.orch(&["cp", &format!("work.0:{path}"), &local("")]).ok();
+    }
+    let copied = ["res/r", "res/v/d/f", "res/v/g", "v/d/f", "x[1]"].map(local).map(text);
+    assert_eq!(copied, ["1\n", "2\n", "2\n", "2\n", "right\n"]);
+
+    fs::write(local("d"), "a file").unwrap();
+    assert_ne!(cluster.orch(&["cp", &local("d"), "work.0:/res/v/"]).code, 0);
+    cluster.orch(&["cp", "work.0:/res/v/d/f", &local("kept")]).ok();
+}

@@ -3,7 +3,7 @@
 use std::process::Stdio;
 
 use super::Running;
-use crate::support::docker::{docker, require_image};
+use crate::support::docker::{docker, is_podman, require_image};
 use crate::support::{Cluster, LONG, command, wait_until};
 
 /// The numbers at the ends of lines.
@@ -56,7 +56,9 @@ fn the_engine_s_rotation_leaves_no_gap_and_no_repeat() {
     contiguous(&numbers);
     let id = cluster.ps("counter")[0]["container_id"].as_str().unwrap().to_owned();
     let path = docker(&["container", "inspect", "--format", "{{.LogPath}}", &id]).unwrap();
-    assert!(std::path::Path::new(&format!("{path}.2")).exists(), "{path} was not rotated twice");
+    // Podman has one larger file.
+    let is_rotated = std::path::Path::new(&format!("{path}.2")).exists();
+    assert!(is_rotated || is_podman(), "{path} was not rotated twice");
     // The same of what is there already, from anywhere on.
     let tail = cluster.orch(&["logs", "counter", "--tail", "90000"]).ok();
     let tail: Vec<String> = tail.stdout.lines().map(str::to_owned).collect();

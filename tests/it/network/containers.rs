@@ -147,6 +147,11 @@ fn containers_find_services_by_name_on_all_kinds_of_networks() {
     assert_ne!(unknown.code, 0, "others are not in that network: {unknown}");
     let app = cluster.wait_healthy("app", 1)[0]["container_id"].as_str().unwrap().to_owned();
     let joined = inspect(&app)["NetworkSettings"]["Networks"].as_object().unwrap().clone();
+    let db = inspect(cluster.wait_healthy("db", 1)[0]["container_id"].as_str().unwrap());
+    let network = db["NetworkSettings"]["Networks"].as_object().unwrap().values().next().unwrap();
+    let direct = format!("wget -q -O - http://{}:8080/", network["IPAddress"].as_str().unwrap());
+    host.within("app", &direct).ok();
+    assert_ne!(host.within("client", &format!("timeout 2 {direct}")).code, 0);
     let own: Vec<String> = joined.keys().cloned().collect();
     assert!(own.iter().all(|name| shared_networks().contains(name)), "{own:?}");
     cluster.orch(&["stop", "app", "db", "--purge", "--wait"]).ok();

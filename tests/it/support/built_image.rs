@@ -10,6 +10,7 @@ pub struct BuiltImage {
     pub name: String,
     /// The container from which it is made.
     source: String,
+    stop_signal: String,
     ids: RefCell<Vec<String>>,
 }
 
@@ -26,17 +27,17 @@ impl BuiltImage {
 
     /// With this name and `STOPSIGNAL`.
     pub fn new(name: String, signal: &str) -> Self {
-        let source =
-            docker(&["create", "--stop-signal", signal, require_image(), "sleep", "1000"]).unwrap();
-        Self { name, source, ids: RefCell::default() }
+        let source = docker(&["create", require_image(), "sleep", "1000"]).unwrap();
+        Self { name, source, stop_signal: format!("STOPSIGNAL {signal}"), ids: RefCell::default() }
     }
 
     /// Gives the name to a new image with these lines of a Dockerfile; returns its ID.
     pub fn build(&self, lines: &[&str]) -> String {
-        let mut arguments = vec!["commit"];
+        let mut arguments = vec!["commit", "--change", &self.stop_signal];
         arguments.extend(lines.iter().flat_map(|line| ["--change", line]));
         arguments.extend([self.source.as_str(), &self.name]);
-        let id = docker(&arguments).unwrap();
+        // Podman leaves out the algorithm.
+        let id = format!("sha256:{}", docker(&arguments).unwrap().trim_start_matches("sha256:"));
         self.ids.borrow_mut().push(id.clone());
         id
     }

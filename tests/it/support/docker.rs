@@ -167,6 +167,20 @@ pub fn inspect(id: &str) -> Value {
     read(None, &format!("/containers/{id}/json")).unwrap_or_else(|error| panic!("{error}"))
 }
 
+/// Whether the engine is Podman, which describes some things in other words.
+pub fn is_podman() -> bool {
+    read(None, "/libpod/_ping").is_ok()
+}
+
+/// The capabilities that the processes of a container can have, a bit for each.
+#[track_caller]
+pub fn capabilities(container: &Value) -> u64 {
+    let path = format!("/proc/{}/status", container["State"]["Pid"]);
+    let status = std::fs::read_to_string(path).unwrap();
+    let bits = status.lines().find_map(|line| line.strip_prefix("CapBnd:")).unwrap();
+    u64::from_str_radix(bits.trim(), 16).unwrap()
+}
+
 /// Whether a container runs.
 pub fn runs(id: &str) -> bool {
     read(None, &format!("/containers/{id}/json")).is_ok_and(|all| all["State"]["Running"] == true)

@@ -119,6 +119,7 @@ impl JobRequirements {
         let is_same = |(one, other): (&TaskSpec, &TaskSpec)| {
             one.runtime.as_str() == other.runtime.as_str()
                 && one.resources.gpu_model == other.resources.gpu_model
+                && (one.resources.gpu > 0) == (other.resources.gpu > 0)
                 && (one.resources.gpu_milli > 0) == (other.resources.gpu_milli > 0)
                 && one.volumes == other.volumes
                 && one.legacy_environment == other.legacy_environment

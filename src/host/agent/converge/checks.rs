@@ -154,7 +154,7 @@ impl Task {
             self.health == Health::Healthy
         };
         let is_failing = self.state.liveness.as_ref().is_some_and(|check| check.failures.is_some());
-        self.is_up() && self.kill.is_none() && passes && !is_failing
+        self.is_up() && !self.is_exiting && self.kill.is_none() && passes && !is_failing
     }
 
     /// Why it is not healthy or not ready; empty if it is both.

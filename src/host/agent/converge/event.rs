@@ -38,6 +38,8 @@ pub(crate) enum Event {
     Removed { key: TaskKey, result: Result<(), RuntimeError> },
     /// The runtime reports that a task has changed.
     Changed { key: TaskKey },
+    /// The process of a task has exited; how, an inspection will show.
+    Exited { key: TaskKey },
     /// A container without orch's labels has changed, which may be an adopted one.
     ContainerChanged { handle: String },
     /// The result of listing a runtime, requested at `since` (see [`AllocReconciler::listing_sequence`]).

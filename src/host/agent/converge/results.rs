@@ -62,6 +62,12 @@ impl AllocReconciler {
                     task.recheck |= task.op.is_some() || task.seen != ObservedState::Absent;
                 });
             }
+            Event::Exited { key } => {
+                self.update_task(&key, |task, _| {
+                    task.is_exiting = task.live || task.op == Some(Op::Start);
+                    task.recheck |= task.is_exiting;
+                });
+            }
             Event::ContainerChanged { handle } => {
                 let mut tasks = self.allocs.iter().flat_map(|(id, alloc)| {
                     alloc.tasks.iter().map(|(name, task)| (*id, name, task))
@@ -262,6 +268,8 @@ impl AllocReconciler {
                         task.new_run();
                     }
                     task.asked = false;
+                    // The notice of an exit may be newer than this result.
+                    task.is_exiting &= task.recheck;
                     task.trouble.clear();
                     task.mark_running(if anew { at } else { known.unwrap_or(at) });
                 });

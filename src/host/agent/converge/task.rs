@@ -57,6 +57,9 @@ pub(crate) struct Task {
     /// Something changed during an operation, so that the task has to be inspected again.
     #[serde(skip)]
     pub(super) recheck: bool,
+    /// Its process has exited, and the runtime has not reported that yet.
+    #[serde(skip)]
+    pub(super) is_exiting: bool,
     /// The number of the last operation that started or finished.
     #[serde(skip)]
     pub(super) sequence: u64,
@@ -151,6 +154,7 @@ impl Task {
             op: None,
             called_off: false,
             recheck: false,
+            is_exiting: false,
             sequence: 0,
             retry_at: Timestamp(0),
             out_of_reach: false,
@@ -401,6 +405,7 @@ impl Task {
                 let can_reuse = self.seen == ObservedState::Ended && !self.fresh;
                 let reuse = if can_reuse { handle } else { None };
                 self.called_off = false;
+                self.is_exiting = false;
                 self.progress.clear();
                 // A repeated check of a volume is not reported.
                 let kind = self.state.error_kind;

@@ -5,11 +5,12 @@
 use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::path::PathBuf;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bollard::errors::Error;
 use bollard::models::{ContainerSummary, ContainerSummaryStateEnum};
+use bollard::{API_DEFAULT_VERSION, ClientVersion};
 use bytes::Bytes;
 use http::header::{CONNECTION, CONTENT_TYPE, HOST, UPGRADE};
 use http::uri::{PathAndQuery, Uri};
@@ -42,11 +43,19 @@ pub(super) struct Client {
     pub(super) socket: PathBuf,
     /// The negotiated API version, which prefixes paths: `/v1.43`. Without it, an engine answers in
     /// its newest version.
-    version: Arc<OnceLock<String>>,
+    version: String,
     /// Limits that the host's kernel can't enforce.
     unenforced: Vec<&'static str>,
     /// What it writes its firewall rules with; none before Docker 29.
     pub(super) firewall: Option<String>,
+    /// The engine's version, for example `28.5.2`.
+    pub(super) release: String,
+    /// The major version of Podman; none for Docker.
+    pub(super) podman: Option<u32>,
+    /// Whether it is Podman, and takes GPUs as devices.
+    pub(super) has_cdi_gpus: bool,
+    /// Its `/info` at the time of connecting; null if that has failed.
+    first_info: Arc<Value>,
     /// The number of its CPUs.
     cpus: u64,
     pub(super) cgroups: Arc<EngineCgroups>,
@@ -68,33 +77,38 @@ impl Client {
         tokio::net::UnixStream::connect(&self.socket).await.ok()?.peer_cred().ok()?.pid()
     }
 
+    /// Returns when the engine at `socket` has answered a request that takes no work.
+    pub(super) async fn ping(socket: &str) -> Result<(), Error> {
+        open(socket, API_DEFAULT_VERSION)?.ping().await.map(drop)
+    }
+
     /// Connects to the engine at `socket` and negotiates the API version.
     pub(super) async fn connect(socket: &str) -> Result<Self, Error> {
-        let version = Arc::new(OnceLock::<String>::new());
+        // Asked only once, since Podman runs several programs for it.
+        let found = open(socket, API_DEFAULT_VERSION)?.version().await?;
+        let api = found.api_version.as_deref().and_then(common_version);
+        let api = api.ok_or(Error::APIVersionParseError {})?;
+        let version = format!("/v{}.{}", api.major_version, api.minor_version);
         let agreed = version.clone();
-        let seconds = RESPONSE_TIMEOUT.as_secs();
-        let bollard =
-            bollard::Docker::connect_with_unix(socket, seconds, bollard::API_DEFAULT_VERSION)?
-                .with_request_modifier(move |mut request| {
-                    if let Some(uri) =
-                        agreed.get().and_then(|version| with_version(version, request.uri()))
-                    {
-                        *request.uri_mut() = uri;
-                    }
-                    // bollard encodes credentials in standard Base64. The engine expects the
-                    // URL-safe alphabet, and silently ignores anything else.
-                    let fixed = request.headers().get(AUTH).and_then(|value| {
-                        let text = value.to_str().ok()?.replace('+', "-").replace('/', "_");
-                        HeaderValue::from_str(&text).ok()
-                    });
-                    if let Some(fixed) = fixed {
-                        request.headers_mut().insert(AUTH, fixed);
-                    }
-                    request
-                });
-        let bollard = bollard.negotiate_version().await?;
-        let now = bollard.client_version();
-        let _ = version.set(format!("/v{}.{}", now.major_version, now.minor_version));
+        let bollard = open(socket, &api)?.with_request_modifier(move |mut request| {
+            if let Some(uri) = with_version(&agreed, request.uri()) {
+                *request.uri_mut() = uri;
+            }
+            // bollard encodes credentials in standard Base64. The engine expects the
+            // URL-safe alphabet, and silently ignores anything else.
+            let fixed = request.headers().get(AUTH).and_then(|value| {
+                let text = value.to_str().ok()?.replace('+', "-").replace('/', "_");
+                HeaderValue::from_str(&text).ok()
+            });
+            if let Some(fixed) = fixed {
+                request.headers_mut().insert(AUTH, fixed);
+            }
+            request
+        });
+        let release = found.version.unwrap_or_default();
+        let is_podman = found.components.iter().flatten().any(|part| part.name.contains("Podman"));
+        let major = release.split('.').next().and_then(|major| major.parse().ok());
+        let podman = is_podman.then_some(major.unwrap_or_default());
         let socket = socket.into();
         let unended = Arc::default();
         let unheld = Vec::new();
@@ -106,6 +120,10 @@ impl Client {
             version,
             unenforced: unheld,
             firewall: None,
+            release,
+            podman,
+            first_info: Arc::default(),
+            has_cdi_gpus: podman.is_some_and(super::podman::has_cdi_gpus),
             cpus,
             cgroups,
             abandoned_checks: unended,
@@ -117,7 +135,17 @@ impl Client {
         client.firewall = info["FirewallBackend"]["Driver"].as_str().map(str::to_owned);
         client.cpus = info.get("NCPU").and_then(Value::as_u64).unwrap_or(u64::MAX);
         client.cgroups = Arc::new(EngineCgroups::of(&info));
+        client.first_info = Arc::new(info);
         Ok(client)
+    }
+
+    /// Its `/info`. Podman is not asked again: it runs programs for that, and waits for the locks of
+    /// all containers.
+    pub(super) async fn info(&self) -> Result<Arc<Value>, RuntimeError> {
+        if self.podman.is_some() && !self.first_info.is_null() {
+            return Ok(self.first_info.clone());
+        }
+        self.get("/info").await.map(Arc::new)
     }
 
     /// Whether the engine enforces limits on `memory` or `cpu`.
@@ -236,9 +264,8 @@ impl Client {
         path: &str,
         text: String,
     ) -> Result<http::Response<Incoming>, RuntimeError> {
-        let version = self.version.get().map(String::as_str).unwrap_or_default();
         let request = request
-            .uri(format!("{version}{path}"))
+            .uri(format!("{}{path}", self.version))
             .header(HOST, "localhost")
             .body(Full::new(Bytes::from(text)))
             .map_err(|error| RuntimeError::Failed(error.to_string()))?;
@@ -263,6 +290,18 @@ impl Client {
         let status_code = status.as_u16();
         Err(super::engine::error(Error::DockerResponseServerError { status_code, message }))
     }
+}
+
+/// The newest version of the API that bollard and an engine with this one have.
+fn common_version(engine: &str) -> Option<ClientVersion> {
+    let (major, minor) = engine.split_once('.')?;
+    let own =
+        ClientVersion { major_version: major.parse().ok()?, minor_version: minor.parse().ok()? };
+    Some(if own < *API_DEFAULT_VERSION { own } else { *API_DEFAULT_VERSION })
+}
+
+fn open(socket: &str, api: &ClientVersion) -> Result<bollard::Docker, Error> {
+    bollard::Docker::connect_with_unix(socket, RESPONSE_TIMEOUT.as_secs(), api)
 }
 
 async fn body(answer: http::Response<Incoming>) -> Result<Bytes, RuntimeError> {

@@ -5,9 +5,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use bollard::models::{
-    ContainerCreateBody, DeviceRequest, HealthConfig, HostConfig, HostConfigLogConfig, Mount,
-    MountBindOptions, MountType, MountVolumeOptions, MountVolumeOptionsDriverConfig,
-    NetworkingConfig, PortBinding,
+    ContainerCreateBody, DeviceMapping, DeviceRequest, HealthConfig, HostConfig,
+    HostConfigLogConfig, Mount, MountBindOptions, MountType, MountVolumeOptions,
+    MountVolumeOptionsDriverConfig, NetworkingConfig, PortBinding,
 };
 use bollard::query_parameters::{CreateContainerOptionsBuilder, RemoveContainerOptionsBuilder};
 use tokio::sync::Semaphore;
@@ -27,6 +27,7 @@ use super::messages::{has_runtime_died, is_missing_source};
 use super::networks::{self, SharedNetworks};
 use super::options::{self, HostAccess};
 use super::owners;
+use super::podman::{self, GPU_DEVICE_KIND};
 use super::subpaths;
 use super::volumes::{ExpectedVolumes, check_own_unmounted, wait_for_exchanges};
 use crate::agent::host_ports;
@@ -42,6 +43,8 @@ const PATH_CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 /// Log rotation of a container.
 const LOG_FILE_SIZE: &str = "10m";
 const LOG_FILES: &str = "3";
+/// Podman keeps only one file.
+const PODMAN_LOG_FILE_SIZE: &str = "30m";
 /// Attempts to start a container whose runtime dies first. The task has not run then, so this is no
 /// attempt of a step and no restart.
 const START_ATTEMPTS: usize = 3;
@@ -63,6 +66,7 @@ pub(super) async fn start(
         // The container itself would fail, without a word about the cause.
         return Err(held);
     }
+    podman::check_runtime(engine, order.spec.options.runtime.as_deref()).await?;
     let mut body = checked_body(engine, order, allowed).await?;
     owners::prepare_volumes(engine, order).await?;
     let expected = ExpectedVolumes::mark(engine, order, &mut body).await?;
@@ -316,7 +320,8 @@ fn body(
             ..DeviceRequest::default()
         }]
     });
-    let rotation = [("max-size", LOG_FILE_SIZE), ("max-file", LOG_FILES)];
+    let size = if engine.podman.is_some() { PODMAN_LOG_FILE_SIZE } else { LOG_FILE_SIZE };
+    let rotation = [("max-size", size), ("max-file", LOG_FILES)];
     let owned = |(key, value): (&str, &str)| (key.to_owned(), value.to_owned());
     let logging = match &spec.options.logging {
         Some(given) => (given.driver.clone(), given.options.clone().into_iter().collect()),
@@ -346,6 +351,20 @@ fn body(
         ..options::host_config(order, cpu_end > 0)
     };
     engine.cgroups.configure(spec, &mut host);
+    if engine.podman.is_some() && !spec.options.networks.is_empty() {
+        // As Docker does by itself: otherwise `db.PROJECT.orch` would hide `db` of the network.
+        let options = host.dns_options.get_or_insert_default();
+        if !options.iter().any(|option| option.starts_with("ndots:")) {
+            options.push("ndots:0".to_owned());
+        }
+    }
+    if engine.has_cdi_gpus {
+        // Podman ignores `device_requests`.
+        host.devices.get_or_insert_default().extend(order.gpus.iter().map(|index| DeviceMapping {
+            path_on_host: Some(format!("{GPU_DEVICE_KIND}={index}")),
+            ..DeviceMapping::default()
+        }));
+    }
     let own_labels = [
         (LABEL_CLUSTER, order.owner.cluster_label()),
         (LABEL_NODE, order.owner.node.to_string()),

@@ -4,10 +4,10 @@
 //! That goes through a container that is never started, since the agent may not reach the volume's
 //! directory.
 
-use std::path::Path;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
 
 use bollard::models::{ContainerCreateBody, HostConfig, Mount, MountType, MountVolumeOptions};
-use bollard::query_parameters::UploadToContainerOptionsBuilder;
 use serde_json::Value;
 
 use super::client::Client as Engine;
@@ -52,7 +52,7 @@ pub(super) async fn prepare(
                 create_subpath(engine, &container.name, volume, subpath, &records).await?;
             }
             let Some(user) = &writer else { return Ok(()) };
-            match give_to_user(engine, &container.name, subpath, user).await {
+            match give_to_user(engine, &container.name, volume, subpath, user).await {
                 Err(why @ RuntimeError::Unavailable(_)) => return Err(why),
                 // The task may not need to write there.
                 Err(why) => tracing::warn!(volume, error = %why, "can't change a volume's owner"),
@@ -127,7 +127,7 @@ async fn create_subpath(
                 ));
             }
             // The engine adds the missing parents, and leaves the others as they are.
-            let entry = owner::directory(&Path::new(WHOLE_VOLUME).join(subpath), (0, 0))
+            let entry = owner::directory(&entry_name(engine, subpath), (0, 0))
                 .map_err(|why| failed(format!("can't be created: {why}")))?;
             upload(engine, container, entry).await.map_err(|why| match why {
                 RuntimeError::Unavailable(_) => why,
@@ -146,25 +146,51 @@ async fn create_subpath(
 async fn give_to_user(
     engine: &Engine,
     container: &str,
+    volume: &str,
     subpath: Option<&str>,
     user: &str,
 ) -> Result<(), RuntimeError> {
     let ids = files::user_ids(engine, container, user).await;
     let Some(ids) = ids.filter(|(uid, _)| *uid != 0) else { return Ok(()) };
-    let name = subpath.map_or(WHOLE_VOLUME.to_owned(), |path| format!("{WHOLE_VOLUME}/{path}"));
-    let path = format!("/{name}");
-    let archive = files::read_beginning(engine, container, &path, HEADER_BYTES).await?;
-    match owner::give_directory(&archive, Path::new(&name), ids) {
+    let subpath = subpath.unwrap_or(".");
+    // Podman's archives name root as the owner of everything.
+    if engine.podman.is_some() && owner_on_host(engine, volume, subpath).await? != 0 {
+        return Ok(());
+    }
+    let path = Path::new("/").join(WHOLE_VOLUME).join(subpath).components().collect::<PathBuf>();
+    let archive =
+        files::read_beginning(engine, container, &path.to_string_lossy(), HEADER_BYTES).await?;
+    match owner::give_directory(&archive, &entry_name(engine, subpath), ids) {
         Ok(Some(entry)) => upload(engine, container, entry).await,
         Ok(None) => Ok(()),
         Err(why) => Err(RuntimeError::Failed(why.to_string())),
     }
 }
 
-/// Unpacks into the root, since the engine ignores an entry for the directory that it unpacks into.
+async fn owner_on_host(engine: &Engine, volume: &str, subpath: &str) -> Result<u32, RuntimeError> {
+    let found: Value = engine.get(&format!("/volumes/{volume}")).await?;
+    let root = found["Mountpoint"].as_str();
+    let root = root.ok_or_else(|| RuntimeError::Failed("it has no directory".to_owned()))?;
+    let facts = tokio::fs::symlink_metadata(Path::new(root).join(subpath)).await;
+    facts.map(|facts| facts.uid()).map_err(|why| RuntimeError::Failed(why.to_string()))
+}
+
+/// The name of a directory of the volume in an [`upload`].
+fn entry_name(engine: &Engine, subpath: &str) -> PathBuf {
+    match engine.podman {
+        Some(_) => subpath.into(),
+        None => Path::new(WHOLE_VOLUME).join(subpath).components().collect(),
+    }
+}
+
+/// Unpacks into the root, since Docker ignores an entry for the directory that it unpacks into. From
+/// there, Podman writes into no volume.
 async fn upload(engine: &Engine, container: &str, entry: Vec<u8>) -> Result<(), RuntimeError> {
-    let options =
-        UploadToContainerOptionsBuilder::new().path("/").no_overwrite_dir_non_dir("true").build();
+    let into = match engine.podman {
+        Some(_) => format!("/{WHOLE_VOLUME}"),
+        None => "/".to_owned(),
+    };
+    let options = files::keeping_owners(&into).no_overwrite_dir_non_dir("true").build();
     let body = bollard::body_full(entry.into());
     engine.upload_to_container(container, Some(options), body).await.map_err(error)
 }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::path::Path;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,31 +14,28 @@ use tokio::sync::mpsc;
 
 use super::anonymous::AnonymousVolumes;
 use super::client::Client;
-use super::cluster_network::{self, CLUSTER};
+use super::cluster_network::CLUSTER;
 use super::config_files::ConfigFiles;
-use super::credentials::NodeCredentials;
+use super::connection::{DockerSettings, EngineFacts};
+use super::exits::ExitMonitor;
 use super::inspection::ContainerState;
 use super::messages::is_missing_image;
 use super::networks::{self, SharedNetworks};
-use super::options::HostAccess;
 use super::pulled::PulledImages;
 use super::warm::WarmPool;
-use super::{adopt, create, exec, files, images, logs, registry, subpaths, usage};
+use super::{adopt, create, exec, files, images, logs, podman, registry, usage};
 use crate::agent::images::ImageLoad;
 use crate::agent::launch_spec::{LaunchSpec, TaskKey, TaskOwner};
 use crate::agent::log_files::LogFiles;
-use crate::agent::overlay::ClusterNetwork;
 use crate::agent::runtime::{
     ExecInput, ExecOutput, ExecSpec, ListedTask, LogQuery, OutputLine, Runtime, RuntimeError,
     RuntimeFuture, RuntimeNotice, TaskCondition, TaskExit, tail_text,
 };
 use crate::agent::usage::UsageSample;
 use crate::archive::pattern::PathPattern;
-use crate::model::agent::Config;
 use crate::model::image::{Image, with_digest};
 use crate::model::job::{HealthCheck, PullPolicy, TaskSpec};
 use crate::model::time::Timestamp;
-use crate::network::dns::Dns;
 use crate::rpc::v1::{EngineVolume, FileInfo, FoundContainer, RemovableReply, RemovableRequest};
 
 /// Exit code after SIGKILL.
@@ -50,8 +46,6 @@ const OOM_POLL_ATTEMPTS: u32 = 4;
 const TAIL_TIMEOUT: Duration = Duration::from_secs(3);
 const OOM_POLL_INTERVAL: Duration = Duration::from_millis(60);
 
-/// The engine's default socket.
-const SOCKET: &str = "/var/run/docker.sock";
 /// Added to a task's grace period for the engine's own work.
 const STOP_MARGIN: Duration = Duration::from_secs(30);
 
@@ -62,17 +56,6 @@ pub(super) const LABEL_TASK: &str = "orch.task";
 pub(super) const LABEL_GENERATION: &str = "orch.generation";
 pub(super) const LABEL_JOB: &str = "orch.job";
 
-/// Facts about the engine.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct EngineFacts {
-    /// Its version.
-    pub(crate) version: String,
-    /// The limits that it can't enforce on this host; empty if it enforces all.
-    pub(crate) unenforced: String,
-    /// Whether a part of a volume can be mounted.
-    pub(crate) has_subpaths: bool,
-}
-
 /// The host's Docker engine as a runtime.
 #[derive(Debug, Clone)]
 pub(crate) struct Docker {
@@ -82,37 +65,9 @@ pub(crate) struct Docker {
     pub(super) files: Arc<ConfigFiles>,
     pulled: Arc<PulledImages>,
     usage: Arc<usage::ContainerUsage>,
+    exits: Arc<ExitMonitor>,
     pub(super) anonymous: Arc<AnonymousVolumes>,
     pub(super) warm: Arc<WarmPool>,
-}
-
-/// Settings of the runtime.
-#[derive(Debug, Clone)]
-pub(crate) struct DockerSettings {
-    socket: Option<String>,
-    pub(super) allowed: HostAccess,
-    credentials: NodeCredentials,
-    dns: Option<Dns>,
-    pub(super) network: ClusterNetwork,
-    pub(super) data_dir: PathBuf,
-    pub(super) no_volume_disks: bool,
-    image_gc_threshold: u8,
-}
-
-impl DockerSettings {
-    /// The settings of an agent.
-    pub(crate) fn of(config: &Config, dns: Option<Dns>, network: ClusterNetwork) -> Self {
-        Self {
-            dns,
-            network,
-            data_dir: config.data_dir.clone(),
-            no_volume_disks: config.no_volume_disks,
-            image_gc_threshold: config.image_gc_threshold,
-            socket: config.docker_socket.clone(),
-            allowed: HostAccess::from_config(config),
-            credentials: NodeCredentials(config.docker_config.clone()),
-        }
-    }
 }
 
 impl Docker {
@@ -123,30 +78,7 @@ impl Docker {
     pub(crate) async fn connect(
         settings: DockerSettings,
     ) -> Result<(Self, EngineFacts), RuntimeError> {
-        let socket = settings.socket.as_deref().unwrap_or(SOCKET);
-        let path = socket.strip_prefix("unix://").unwrap_or(socket);
-        let unavailable =
-            |error: EngineError| RuntimeError::Unavailable(format!("{path}: {}", text(&error)));
-        if !Path::new(path).exists() {
-            return Err(RuntimeError::Unavailable(format!("{path}: no such socket")));
-        }
-        let connected = async {
-            let engine = Client::connect(path).await?;
-            let found = engine.version().await?;
-            let is_podman =
-                found.components.iter().flatten().any(|part| part.name.contains("Podman"));
-            let problem = cluster_network::engine_problem(is_podman, engine.firewall.as_deref());
-            settings.network.engine_problem.send_replace(problem);
-            let version = found.version.unwrap_or_default();
-            let unheld = engine.unenforced_limits();
-            let has_subpaths = subpaths::is_native(&engine) || settings.allowed.is_unrestricted;
-            let facts = EngineFacts { version, unenforced: unheld, has_subpaths };
-            Ok::<_, EngineError>((engine, facts))
-        };
-        let (engine, facts) = tokio::time::timeout(Duration::from_secs(10), connected)
-            .await
-            .map_err(|_| RuntimeError::Unavailable(format!("{path}: no answer within 10s")))?
-            .map_err(unavailable)?;
+        let (engine, facts) = settings.connect().await?;
         let networks = Arc::new(SharedNetworks::default());
         networks.may_exist();
         let files = Arc::new(ConfigFiles::in_directory(settings.allowed.config_dir.clone()));
@@ -160,6 +92,7 @@ impl Docker {
             files,
             pulled,
             usage: Arc::default(),
+            exits: Arc::default(),
             anonymous,
             warm,
         };
@@ -197,6 +130,41 @@ impl Docker {
         Ok(found.collect())
     }
 
+    async fn start_container(
+        &self,
+        order: &LaunchSpec,
+        reuse: Option<&str>,
+    ) -> Result<String, RuntimeError> {
+        let engine = &self.engine;
+        let allowed = &self.settings.allowed;
+        let member = self.cluster_member(order).await?;
+        if !order.spec.options.networks.is_empty() {
+            podman::isolate_networks(engine).await;
+        }
+        if let Some(handle) = reuse
+            && create::has_same_paths(engine, handle, order, allowed).await?
+        {
+            if let Some(member) = &member {
+                member.configure_bridge().await?;
+            }
+            match create::start_existing(engine, handle, member.as_ref()).await {
+                Ok(()) => return Ok(handle.to_owned()),
+                Err(error @ RuntimeError::Unavailable(_)) => return Err(error),
+                // The container does not exist any more, or can't be reused.
+                Err(_) => {}
+            }
+        }
+        let networks = (&*self.networks, member.as_ref());
+        let data_dir = &self.settings.data_dir;
+        let started =
+            create::start(engine, order, allowed, networks, &self.files, &self.anonymous, data_dir)
+                .await;
+        if !order.spec.options.networks.is_empty() {
+            self.publish_networks().await;
+        }
+        started
+    }
+
     pub(super) async fn condition(&self, handle: &str) -> Result<TaskCondition, RuntimeError> {
         let state = match self.engine.inspect(handle).await {
             Ok(container) => container.state.unwrap_or_default(),
@@ -214,6 +182,10 @@ impl Docker {
         // Reading a log without rotation may take minutes, and delays the restart.
         let tail = tokio::time::timeout(TAIL_TIMEOUT, self.tail(handle)).await.unwrap_or_default();
         let mut exit = exit(&state, finished_at, tail);
+        // Podman keeps the flag in all later runs of the container.
+        if self.engine.podman.is_some() && exit.code != KILLED {
+            exit.oom_killed = false;
+        }
         if exit.code == KILLED && !exit.oom_killed {
             exit.oom_killed = self.was_oom_killed(handle).await;
         }
@@ -295,6 +267,7 @@ impl Runtime for Docker {
         sink: mpsc::Sender<RuntimeNotice>,
     ) -> RuntimeFuture<'a, ()> {
         self.warm.notify(sink.clone());
+        self.exits.notify(sink.clone());
         async move {
             // Without this filter, the events of health checks would flood the stream.
             // Podman matches its own names for the first two.
@@ -355,15 +328,16 @@ impl Runtime for Docker {
         async move {
             let Some((name, policy)) = task.image() else { return Ok(None) };
             let mut image = images::inspect(&self.engine, name, reference).await?;
-            // In containerd's image store, the digest is the ID, and a local build has one too.
+            // With Podman, a local build has a digest too; in containerd's store, that is its ID.
             if let Some(Image { reference: found, .. }) = &mut image
-                && found.digest.as_ref() == Some(&found.id)
+                && let Some(digest) = &found.digest
+                && (*digest == found.id || self.engine.podman.is_some())
             {
-                let pinned = with_digest(name, &found.id);
+                let pinned = with_digest(name, digest);
                 // The origin of an image that is pinned by its ID is known, and never asked for.
                 let may_ask = policy != PullPolicy::Never && reference != found.id;
-                let ask = registry::digest(&self.engine, &self.settings.credentials, task, &pinned);
-                let ask = may_ask.then_some(ask.map(|digest| digest.is_ok()));
+                let ask = registry::has(&self.engine, &self.settings.credentials, task, &pinned);
+                let ask = may_ask.then_some(ask);
                 if reference != pinned && !self.pulled.is_from_registry(&found.id, ask).await {
                     found.digest = None;
                 }
@@ -433,39 +407,13 @@ impl Runtime for Docker {
             {
                 return self.start_warm(order, step).boxed().await;
             }
-            let member = self.cluster_member(order).await?;
-            if let Some(handle) = reuse
-                && create::has_same_paths(&self.engine, handle, order, &self.settings.allowed)
-                    .await?
-            {
-                if let Some(member) = &member {
-                    member.configure_bridge().await?;
-                }
-                match create::start_existing(&self.engine, handle, member.as_ref()).await {
-                    Ok(()) => return Ok(handle.to_owned()),
-                    Err(error @ RuntimeError::Unavailable(_)) => return Err(error),
-                    // The container does not exist any more, or can't be reused.
-                    Err(_) => {}
-                }
+            self.exits.forget(&order.key);
+            let handle = self.start_container(order, reuse).await?;
+            // A step gets no traffic.
+            if order.step.is_none() {
+                self.exits.watch(&self.engine, &order.key, &handle).await;
             }
-            let engine = &self.engine;
-            let allowed = &self.settings.allowed;
-            let networks = (&*self.networks, member.as_ref());
-            let data_dir = &self.settings.data_dir;
-            let started = create::start(
-                engine,
-                order,
-                allowed,
-                networks,
-                &self.files,
-                &self.anonymous,
-                data_dir,
-            )
-            .await;
-            if !order.spec.options.networks.is_empty() {
-                self.publish_networks().await;
-            }
-            started
+            Ok(handle)
         }
         .boxed()
     }
@@ -527,6 +475,7 @@ impl Runtime for Docker {
         if let Some(attempt) = self.warm.attempt(key, handle) {
             return self.remove_warm(attempt).boxed();
         }
+        self.exits.forget(key);
         async move {
             let keeps = self.anonymous.are_at_risk(&self.engine, handle).await?;
             create::remove(&self.engine, handle, !keeps).await
@@ -542,7 +491,11 @@ impl Runtime for Docker {
         if let Some(attempt) = self.warm.attempt(key, handle) {
             return self.inspect_warm(attempt).boxed();
         }
-        self.condition(handle).boxed()
+        async move {
+            self.exits.wait_for_report(&self.engine, key, handle).await?;
+            self.condition(handle).await
+        }
+        .boxed()
     }
 
     fn logs<'a>(
@@ -723,7 +676,7 @@ fn exit(state: &ContainerState, finished_at: Timestamp, tail: String) -> TaskExi
 }
 
 /// The engine's error message.
-fn text(error: &EngineError) -> String {
+pub(super) fn text(error: &EngineError) -> String {
     match error {
         EngineError::DockerResponseServerError { message, .. } => message.trim().to_owned(),
         EngineError::DockerStreamError { error } => error.trim().to_owned(),

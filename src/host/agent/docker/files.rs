@@ -13,6 +13,7 @@ use tokio::sync::mpsc;
 
 use super::client::Client as Engine;
 use super::messages::is_missing_container;
+use super::stopped_files::StoppedMounts;
 use crate::agent::launch_spec::{LaunchSpec, StepInputs};
 use crate::agent::process::user::ContainerUsers;
 use crate::agent::runtime::{ExecInput, ExecOutput, RuntimeError};
@@ -56,6 +57,16 @@ fn absolute(path: &str) -> Result<(), RuntimeError> {
     Err(RuntimeError::Refused(format!("{path} is not an absolute path; use /{path}")))
 }
 
+/// A path to read, as the engine takes it. Podman would expand patterns, and send another file.
+pub(super) fn literal(engine: &Engine, path: &str) -> String {
+    if engine.podman.is_none() {
+        return path.to_owned();
+    }
+    ['\\', '*', '?', '[']
+        .iter()
+        .fold(path.to_owned(), |path, sign| path.replace(*sign, &format!("\\{sign}")))
+}
+
 /// The directory in which the container's program begins.
 pub(super) async fn working_dir(engine: &Engine, handle: &str) -> Result<String, RuntimeError> {
     let found = engine.inspect(handle).await?;
@@ -75,6 +86,9 @@ pub(super) async fn add(
     super::overwrites::check(engine, handle, &order.spec, file, Path::new(&into)).await?;
     if order.spec.options.step.checkout {
         give_to_user(engine, handle, file, Path::new(&into)).await?;
+    }
+    if let Some(mounts) = StoppedMounts::of(engine, handle).await? {
+        return mounts.unpack(engine, handle, file, Path::new(&into)).await;
     }
     let unreadable =
         |error: std::io::Error| RuntimeError::Failed(format!("{}: {error}", file.display()));
@@ -139,7 +153,7 @@ pub(super) async fn read_beginning(
     path: &str,
     length: usize,
 ) -> Result<Vec<u8>, RuntimeError> {
-    let options = DownloadFromContainerOptionsBuilder::new().path(path).build();
+    let options = DownloadFromContainerOptionsBuilder::new().path(&literal(engine, path)).build();
     let mut stream = std::pin::pin!(engine.download_from_container(handle, Some(options)));
     let mut archive = Vec::new();
     while archive.len() < length
@@ -180,7 +194,8 @@ pub(super) async fn stat(
 ) -> Result<FileInfo, RuntimeError> {
     absolute(path)?;
     let ask = |path: &str| {
-        let options = ContainerArchiveInfoOptionsBuilder::new().path(path).build();
+        let options =
+            ContainerArchiveInfoOptionsBuilder::new().path(&literal(engine, path)).build();
         engine.get_container_archive_info(handle, Some(options))
     };
     let found = ask(path).await.map_err(|error| failed(path, error))?;
@@ -197,8 +212,13 @@ pub(super) async fn stat(
         let through = ask(&format!("{}/", path.trim_end_matches('/'))).await;
         through.is_ok_and(|there| there.file_mode & MODE_DIRECTORY != 0)
     };
+    // Podman gives the escaped name, and that of a link's target.
+    let name = match (engine.podman, Path::new(path).file_name()) {
+        (Some(_), Some(name)) => name.to_string_lossy().into_owned(),
+        _ => found.name,
+    };
     Ok(FileInfo {
-        name: found.name,
+        name,
         size: u64::try_from(found.size).unwrap_or_default(),
         mode: mode & 0o777,
         modified: modified(found.modification_time.as_deref()),
@@ -256,7 +276,22 @@ pub(super) async fn read(
     output: mpsc::Sender<ExecOutput>,
 ) -> Result<(), RuntimeError> {
     absolute(path)?;
-    let options = DownloadFromContainerOptionsBuilder::new().path(path).build();
+    match StoppedMounts::of(engine, handle).await? {
+        Some(mounts) if mounts.affect(Path::new(path)) => {
+            mounts.read(engine, handle, path, output).await
+        }
+        _ => download(engine, handle, path, output).await,
+    }
+}
+
+/// Streams the engine's archive of a path.
+pub(super) async fn download(
+    engine: &Engine,
+    handle: &str,
+    path: &str,
+    output: mpsc::Sender<ExecOutput>,
+) -> Result<(), RuntimeError> {
+    let options = DownloadFromContainerOptionsBuilder::new().path(&literal(engine, path)).build();
     let mut stream = std::pin::pin!(engine.download_from_container(handle, Some(options)));
     while let Some(bytes) = stream.next().await {
         let mut bytes = bytes.map_err(|error| failed(path, error))?;
@@ -278,6 +313,9 @@ pub(super) async fn write(
     input: mpsc::Receiver<ExecInput>,
 ) -> Result<(), RuntimeError> {
     absolute(path)?;
+    if let Some(mounts) = StoppedMounts::of(engine, handle).await? {
+        mounts.check_stream(Path::new(path))?;
+    }
     // An interrupted stream must not look like a complete one.
     let pieces = futures::stream::unfold(Some(input), |input| async {
         let mut input = input?;
@@ -296,7 +334,9 @@ pub(super) async fn write(
             }
         }
     });
-    let options = UploadToContainerOptionsBuilder::new().path(path).build();
+    // Otherwise a file would replace a directory with all that is in it.
+    let options =
+        UploadToContainerOptionsBuilder::new().path(path).no_overwrite_dir_non_dir("true").build();
     let body = bollard::body_try_stream(pieces);
     let engine = engine.with_timeout(UPLOAD_TIMEOUT);
     let sent = engine.upload_to_container(handle, Some(options), body).await;

@@ -29,7 +29,16 @@ pub(super) async fn inspect(
     name: &str,
     reference: &str,
 ) -> Result<Option<Image>, RuntimeError> {
-    Ok(inspect_all(engine, reference).await?.map(|found| read(name, &found)))
+    let Some(mut found) = inspect_all(engine, reference).await? else { return Ok(None) };
+    if engine.podman.is_some() {
+        // Only its own API shows an image's check.
+        let id = found["Id"].as_str().unwrap_or_default();
+        let mut own: Value = engine.get(&format!("/libpod/images/{id}/json")).await?;
+        if let Some(config) = found.get_mut("Config").and_then(Value::as_object_mut) {
+            config.insert("Healthcheck".to_owned(), own["Healthcheck"].take());
+        }
+    }
+    Ok(Some(read(name, &found)))
 }
 
 /// Like [`inspect`], with all fields as the engine gives them.

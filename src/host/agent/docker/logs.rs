@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 use super::client::Client as Engine;
 use super::engine::error;
 use super::inspection::ContainerInspection;
-use crate::agent::log_files::{LineFragment, LineJoiner, LogFiles};
+use crate::agent::log_files::{DistinctTimes, LineFragment, LineJoiner, LogFiles};
 use crate::agent::log_filter::LogFilter;
 use crate::agent::runtime::{LogQuery, OutputLine, RuntimeError};
 
@@ -33,7 +33,7 @@ pub(super) async fn lines(
     sink: mpsc::Sender<OutputLine>,
 ) -> Result<(), RuntimeError> {
     let container = engine.inspect(handle).await?;
-    match files(&container) {
+    match files(engine, &container) {
         Some(files) => from_files(engine, handle, files, query, sink).await,
         None => from_engine(engine, handle, query, &sink).await,
     }
@@ -44,14 +44,20 @@ pub(super) async fn output(
     engine: &Engine,
     handle: &str,
 ) -> Result<Option<LogFiles>, RuntimeError> {
-    Ok(files(&engine.inspect(handle).await?))
+    Ok(files(engine, &engine.inspect(handle).await?))
 }
 
 /// The container's log files, if the agent can read them.
-fn files(container: &ContainerInspection) -> Option<LogFiles> {
+fn files(engine: &Engine, container: &ContainerInspection) -> Option<LogFiles> {
     let config = container.host_config.as_ref()?.log_config.as_ref()?;
     if config.typ.as_deref() != Some("json-file") {
         return None;
+    }
+    let path = container.log_path.as_deref()?;
+    File::open(path).ok()?;
+    // Podman has another format under the same name, and replaces a full file with an empty one.
+    if engine.podman.is_some() {
+        return Some(LogFiles::new(path.into(), 0, parse_podman_log));
     }
     let options = config.config.as_ref();
     let option = |name: &str| options.and_then(|options| options.get(name)).map(String::as_str);
@@ -60,9 +66,6 @@ fn files(container: &ContainerInspection) -> Option<LogFiles> {
         return None;
     }
     let count = option("max-file").and_then(|count| count.parse().ok()).unwrap_or(1_usize);
-    // Podman has another format under the same name `json-file`, in a differently named file.
-    let path = container.log_path.as_deref().filter(|path| path.ends_with("-json.log"))?;
-    File::open(path).ok()?;
     Some(LogFiles::new(path.into(), count.saturating_sub(1), parse))
 }
 
@@ -80,6 +83,18 @@ fn parse(line: &[u8]) -> Option<LineFragment> {
     let JsonLogEntry { log, stream, time } = serde_json::from_slice(line).ok()?;
     let at = u64::try_from(time.as_nanosecond()).ok()?;
     Some(LineFragment::from_engine(at, stream == "stderr", log.into()))
+}
+
+/// Parses `2026-11-20T08:51:00.123456789+00:00 stdout F text`; with `P`, the task's line continues.
+pub fn parse_podman_log(line: &[u8]) -> Option<LineFragment> {
+    let mut fields = line.strip_suffix(b"\n")?.splitn(4, |byte| *byte == b' ');
+    let time: jiff::Timestamp = str::from_utf8(fields.next()?).ok()?.parse().ok()?;
+    Some(LineFragment {
+        at: u64::try_from(time.as_nanosecond()).ok()?,
+        stderr: fields.next()? == b"stderr",
+        complete: fields.next()? != b"P",
+        text: Bytes::copy_from_slice(fields.next().unwrap_or_default()),
+    })
 }
 
 async fn from_files(
@@ -118,8 +133,10 @@ async fn from_engine(
     mut query: LogQuery,
     sink: &mpsc::Sender<OutputLine>,
 ) -> Result<(), RuntimeError> {
-    if let (Some(count), true) = (query.tail, query.has_filter() || query.until.is_some()) {
-        // The engine would also count lines that the filter excludes.
+    // The engine would also count lines that the filter excludes, and Podman the parts of a line.
+    if let Some(count) = query.tail
+        && (query.has_filter() || query.until.is_some() || engine.podman.is_some())
+    {
         query.tail = None;
         let follow = std::mem::replace(&mut query.follow, false);
         let mut last = TailBuffer::new(count as usize);
@@ -196,6 +213,7 @@ async fn stream(
         .build();
     let mut stream = std::pin::pin!(engine.logs(handle, Some(options)));
     let mut joiner = LineJoiner::default();
+    let mut times = DistinctTimes::default();
     let mut filter = LogFilter::new(query);
     loop {
         let output = tokio::select! {
@@ -212,7 +230,13 @@ async fn stream(
             )) => (false, message),
             Some(Err(e)) => return Err(not_found(e)),
         };
-        for line in joiner.push(parse_fragment(message, stderr)) {
+        let has_ending = message.ends_with(b"\n");
+        let mut piece = parse_fragment(message, stderr);
+        if engine.podman.is_some() {
+            // Its parts have any length, and its times are whole seconds.
+            piece = times.apply(LineFragment { complete: has_ending, ..piece });
+        }
+        for line in joiner.push(piece) {
             for line in filter.push(line) {
                 if sink.send(line).await.is_err() {
                     return Ok(());
@@ -290,6 +314,20 @@ mod tests {
         assert!(parse(last).is_some_and(|piece| piece.complete && !piece.stderr));
         assert_eq!(parse(b"{\"log\":\"x\"}"), None);
         assert_eq!(parse(b""), None);
+    }
+
+    #[test]
+    fn a_line_of_podman_s_file_is_a_piece() {
+        let piece = |stderr, text, complete| {
+            Some(LineFragment { at: 1_000_000_005, stderr, text: Bytes::from(text), complete })
+        };
+        let read = |rest| {
+            parse_podman_log(format!("1970-01-01T01:00:01.000000005+01:00{rest}").as_bytes())
+        };
+        assert_eq!(read(" stdout F a b\r\n"), piece(false, "a b\r", true));
+        assert_eq!(read(" stderr P  a\n"), piece(true, " a", false));
+        assert_eq!(read(" stdout F \n"), piece(false, "", true));
+        assert_eq!(read(" stdout\n"), None);
     }
 
     #[test]

@@ -94,6 +94,11 @@ pub(super) fn has_runtime_died(text: &str) -> bool {
     text.contains("OCI runtime create failed") && text.contains("init-p: connection reset by peer")
 }
 
+/// Whether Podman has refused a container because it has no init program.
+pub(super) fn is_missing_init(text: &str) -> bool {
+    has_any(text, &["container-init binary not found", "lookup init binary"])
+}
+
 /// Whether the output of a credential helper says that it has no credentials for the registry.
 pub(super) fn has_no_credentials(output: &str) -> bool {
     output.contains("credentials not found")

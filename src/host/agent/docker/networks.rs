@@ -14,7 +14,7 @@ use tokio::sync::{Mutex, MutexGuard};
 
 use super::client::Client as Engine;
 use super::cluster_network::{self, ClusterMember};
-use super::engine::{LABEL_CLUSTER, LABEL_JOB, LABEL_NODE, error};
+use super::engine::{LABEL_CLUSTER, LABEL_JOB, LABEL_NODE, error, owned_by};
 use super::messages::is_out_of_subnets;
 use super::{owners, reuse};
 use crate::agent::launch_spec::{LaunchSpec, TaskOwner};
@@ -168,11 +168,12 @@ async fn create(
     });
     let ipam = (!shared.subnets.is_empty())
         .then(|| Ipam { config: Some(subnets.collect()), ..Ipam::default() });
+    let bridge = super::podman::bridge_option(engine, &name);
+    let options: Vec<_> = bridge.into_iter().chain(shared.driver_opts.clone()).collect();
     let request = NetworkCreateRequest {
         internal: shared.internal.then_some(true),
         enable_ipv6: shared.ipv6.then_some(true),
-        options: (!shared.driver_opts.is_empty())
-            .then(|| shared.driver_opts.clone().into_iter().collect()),
+        options: (!options.is_empty()).then(|| options.into_iter().collect()),
         ipam,
         name: name.clone(),
         driver: Some("bridge".to_owned()),
@@ -212,14 +213,24 @@ async fn remove_outdated(
     let attached =
         engine.list(true, false, &[("network".to_owned(), vec![name.to_owned()])]).await?;
     let users: BTreeSet<String> = attached
-        .into_iter()
+        .iter()
         .filter(|container| !matches!(container.state, Some(DEAD | EXITED | REMOVING)))
-        .map(|container| container.labels.unwrap_or_default().remove(LABEL_JOB))
+        .map(|container| container.labels.as_ref()?.get(LABEL_JOB).cloned())
         .map(|job| job.unwrap_or_else(|| "containers without a job".to_owned()))
         .collect();
     if !users.is_empty() {
         let users = Vec::from_iter(users).join(", ");
         return refused(format!("and is in use; stop {users}, then run the job again"));
+    }
+    // Podman keeps a network as long as a container has it, even one that has ended.
+    if engine.podman.is_some() {
+        let filters = owned_by(&order.owner, &[("network", &[name])]);
+        for id in engine.list(true, false, &filters).await?.into_iter().filter_map(|one| one.id) {
+            match super::create::remove(engine, &id, false).await {
+                Ok(()) | Err(RuntimeError::NotFound(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
     }
     engine.remove_network(name).await.map_err(error)
 }

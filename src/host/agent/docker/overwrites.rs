@@ -35,8 +35,8 @@ pub(super) async fn check(
     archive: &Path,
     into: &Path,
 ) -> Result<(), RuntimeError> {
-    let mut container = ContainerFiles { engine, handle, directories: BTreeMap::new() };
-    let volumes = container.guarded_volumes(task, into).await?;
+    let mut container = ContainerFiles { engine, handle, task, directories: BTreeMap::new() };
+    let volumes = container.guarded_volumes(into).await?;
     if volumes.is_empty() {
         return Ok(());
     }
@@ -91,6 +91,7 @@ async fn blocking<T: Send + 'static>(
 struct ContainerFiles<'a> {
     engine: &'a Engine,
     handle: &'a str,
+    task: &'a TaskSpec,
     /// The path of each visited directory without links; none if it does not exist.
     directories: BTreeMap<PathBuf, Option<PathBuf>>,
 }
@@ -98,11 +99,8 @@ struct ContainerFiles<'a> {
 impl ContainerFiles<'_> {
     /// The mount points of the volumes that outlast the step. A checkout is meant to replace the
     /// files of the one that has the working directory.
-    async fn guarded_volumes(
-        &mut self,
-        task: &TaskSpec,
-        into: &Path,
-    ) -> Result<Vec<PathBuf>, RuntimeError> {
+    async fn guarded_volumes(&mut self, into: &Path) -> Result<Vec<PathBuf>, RuntimeError> {
+        let task = self.task;
         let mut volumes = Vec::new();
         for mount in &task.volumes {
             if matches!(mount.source, VolumeSource::Named(_) | VolumeSource::Path(_)) {
@@ -145,6 +143,10 @@ impl ContainerFiles<'_> {
                 let resolved = found.map(|found| {
                     if found.kind == "link" { real.join(found.link_target) } else { next }
                 });
+                // Podman makes the parents of mounts only at the start.
+                let mut targets = self.task.volumes.iter().map(|mount| Path::new(&mount.target));
+                let is_parent = targets.any(|target| target.starts_with(&visited));
+                let resolved = resolved.or_else(|| is_parent.then(|| real.join(part)));
                 self.directories.insert(visited.clone(), resolved);
             }
             let Some(Some(next)) = self.directories.get(&visited) else { return Ok(None) };
@@ -163,8 +165,9 @@ impl ContainerFiles<'_> {
         let copy =
             tempfile::tempfile_in(archive.parent().unwrap_or(archive)).map_err(unreadable)?;
         let mut copy = tokio::fs::File::from_std(copy);
-        let options =
-            DownloadFromContainerOptionsBuilder::new().path(&path.to_string_lossy()).build();
+        let options = DownloadFromContainerOptionsBuilder::new()
+            .path(&files::literal(self.engine, &path.to_string_lossy()))
+            .build();
         let mut chunks =
             std::pin::pin!(self.engine.download_from_container(self.handle, Some(options)));
         while let Some(chunk) = chunks.next().await {

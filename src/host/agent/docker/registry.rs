@@ -51,6 +51,20 @@ pub(super) async fn digest(
     found.descriptor.digest.ok_or_else(|| failed("its registry has sent no digest"))
 }
 
+/// Whether the registry has the digest of an image that is on this node. Podman can only pull it,
+/// which downloads no layer again.
+pub(super) async fn has(
+    engine: &Engine,
+    own: &NodeCredentials,
+    task: &TaskSpec,
+    pinned: &str,
+) -> bool {
+    match engine.podman {
+        Some(_) => pull(engine, own, task, pinned).await.is_ok(),
+        None => digest(engine, own, task, pinned).await.is_ok(),
+    }
+}
+
 /// Pulls a name or digest with the task's credentials.
 pub(super) async fn pull(
     engine: &Engine,

@@ -57,7 +57,7 @@ pub(super) struct LogSnapshot {
     pub(super) open: OpenBlock,
     /// The times of the last lines.
     pub(super) last: OutputPosition,
-    /// An engine without files may have newer lines.
+    /// The engine may have newer lines: it has no files, or a line has no ending yet.
     pub(super) is_behind: bool,
 }
 
@@ -143,15 +143,14 @@ impl LogCollector {
                         parts,
                         open,
                         last: task.complete(),
-                        is_behind: task.follower.is_none(),
+                        is_behind: task.follower.as_ref().is_none_or(LogFollower::has_rest),
                     }
                 });
                 let _ = reply.send(shown);
             }
             CollectorCommand::End { key, reply } => {
                 if let Some(mut task) = self.followed.remove(&key) {
-                    task.collect_all();
-                    task.write();
+                    task.finish();
                 }
                 let _ = reply.send(());
             }
@@ -167,8 +166,7 @@ impl LogCollector {
     ) -> io::Result<OutputPosition> {
         if let Some(mut earlier) = self.followed.remove(key) {
             // Another container of the same task.
-            earlier.collect_all();
-            earlier.write();
+            earlier.finish();
         }
         let (segments, last) = SegmentWriter::open(dir, about)?;
         // The clock may have been ahead, and new lines are from before.
@@ -189,6 +187,15 @@ impl LogCollector {
 impl FollowedTask {
     fn collect_all(&mut self) {
         while !self.collect() {}
+    }
+
+    /// Stores all remaining output, also a last line without an ending.
+    fn finish(&mut self) {
+        self.collect_all();
+        for line in self.follower.take().into_iter().flat_map(LogFollower::rest) {
+            self.append(&line);
+        }
+        self.write();
     }
 
     /// Reads the available lines. Returns false if it used up its byte budget first.

@@ -36,7 +36,7 @@ pub(super) use cgroup::limits_missing;
 pub use copy::copy;
 pub use init::init;
 pub use launcher::launch;
-pub(super) use pid::boot_id;
+pub(super) use pid::{boot_id, register_fd};
 pub(super) use runtime::ProcessRuntime;
 pub use shim::shim;
 pub(super) use volumes::ProcessVolumes;

@@ -51,7 +51,7 @@ pub(crate) fn boot_id() -> String {
     deprecated,
     reason = "an owned descriptor keeps the promise that the newer, unsafe form asks for"
 )]
-pub(super) fn register_fd(fd: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
+pub(crate) fn register_fd(fd: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
     AsyncFd::new(fd)
 }
 

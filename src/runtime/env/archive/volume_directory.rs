@@ -10,7 +10,7 @@ use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, BufReader, Read, Write};
 use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
 use flate2::bufread::GzDecoder;
@@ -23,15 +23,30 @@ use super::volume::{DIRECTORY, VolumeOrigin, encoder};
 /// Directories within each other. Internal.
 const DEPTH_MAX: usize = 256;
 
-/// Writes the file. Sockets, pipes and devices are left out.
+/// Whether a file gets the named pipes of its volume. [`unpack`] can't make them, but an engine can.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Pipes {
+    /// They are in the file.
+    Kept,
+    /// They are left out.
+    Omitted,
+}
+
+/// Writes the file. Sockets and devices are left out.
 ///
 /// # Errors
 /// A file can't be read, or `to` fails. What was written is then no valid file.
-pub fn write(origin: &VolumeOrigin, directory: &Path, to: impl Write) -> io::Result<()> {
+pub fn write(
+    origin: &VolumeOrigin,
+    directory: &Path,
+    pipes: Pipes,
+    to: impl Write,
+) -> io::Result<()> {
     let mut walk = DirectoryWalk {
         tar: Builder::new(encoder(origin, Guarded(Some(to)))),
         linked: BTreeMap::new(),
         open: Vec::new(),
+        pipes,
     };
     let written = File::open(directory).and_then(|top| walk.add_all(&top));
     if written.is_err() {
@@ -61,6 +76,7 @@ struct DirectoryWalk<W: Write> {
     linked: BTreeMap<(u64, u64), PathBuf>,
     /// The directories that are being read, the innermost last.
     open: Vec<(Dir, PathBuf)>,
+    pipes: Pipes,
 }
 
 fn header_of(file: &File) -> io::Result<Header> {
@@ -116,6 +132,9 @@ impl<W: Write> DirectoryWalk<W> {
                 path,
                 OsStr::from_bytes(target.as_bytes()),
             );
+        }
+        if kind.is_fifo() && self.pipes == Pipes::Kept {
+            return self.tar.append_data(&mut header_of(&entry)?, path, io::empty());
         }
         let file = if kind.is_dir() || kind.is_file() { open(OFlags::RDONLY)? } else { None };
         let Some(file) = file else { return Ok(()) };
@@ -174,7 +193,7 @@ mod tests {
         let _socket = std::os::unix::net::UnixListener::bind(from.join("socket")).unwrap();
         let origin = VolumeOrigin { project: "shop".into(), name: "data".into() };
         let mut file = Vec::new();
-        write(&origin, &from, &mut file).unwrap();
+        write(&origin, &from, Pipes::Omitted, &mut file).unwrap();
         assert_eq!(verify(file.as_slice()).unwrap(), origin);
         let volume = unpack(file.as_slice(), &to).unwrap();
         assert_eq!(fs::read_link(volume.join("out")).unwrap(), Path::new("/etc"));
@@ -184,7 +203,7 @@ mod tests {
 
         fs::create_dir_all(from.join("a/".repeat(DEPTH_MAX))).unwrap();
         file.clear();
-        write(&origin, &from, &mut file).unwrap_err();
+        write(&origin, &from, Pipes::Omitted, &mut file).unwrap_err();
         verify(file.as_slice()).unwrap_err();
     }
 }

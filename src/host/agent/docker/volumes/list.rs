@@ -89,12 +89,13 @@ async fn sizes(engine: &Engine) -> Sizes {
 /// Whether the creation time of a volume never changes. Before release 23, Docker gives that of the
 /// last change of its top directory.
 async fn has_creation_times(engine: &Engine) -> Result<bool, RuntimeError> {
+    if engine.podman.is_some() {
+        return Ok(true);
+    }
     let version: Value = engine.get("/version").await?;
-    let is_podman =
-        version["Components"][0]["Name"].as_str().is_some_and(|name| name.contains("Podman"));
     let minor =
         version["ApiVersion"].as_str().and_then(|api| api.strip_prefix("1.")?.parse::<u32>().ok());
-    Ok(is_podman || minor >= Some(42))
+    Ok(minor >= Some(42))
 }
 
 /// The names of all volumes of the running containers that mount one of these. It does not list all

@@ -22,5 +22,6 @@ pub(super) use self::expected::ExpectedVolumes;
 pub(super) use self::mounts::{RemovedVolume, check_own_unmounted, check_unmounted};
 pub(crate) use self::operation::VolumeOperation;
 pub(crate) use self::pause::ContainerPause;
+pub(super) use self::save::ChannelReader;
 pub(crate) use self::save::ChannelWriter;
 pub(super) use self::store::wait_for_exchanges;

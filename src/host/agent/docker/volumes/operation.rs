@@ -7,6 +7,7 @@ use http::Method;
 use serde_json::Value;
 use tokio::sync::OwnedRwLockWriteGuard;
 
+use super::list::has_driver;
 use super::mount_table::PROBE_PREFIX;
 use crate::agent::docker::client::Client as Engine;
 use crate::agent::docker::engine::{Docker, LABEL_JOB};
@@ -17,6 +18,7 @@ use crate::agent::log_store::TaskLogStore;
 use crate::agent::runtime::{Runtime as _, RuntimeError};
 use crate::agent::view::TaskView;
 use crate::agent::volume_fence::SessionFence;
+use crate::agent::volume_store::VolumeStore as _;
 use crate::archive::volume::DIRECTORY;
 use crate::clock::SharedClock;
 
@@ -48,18 +50,26 @@ impl VolumeOperation {
         }
     }
 
-    /// Refuses Podman, whose archives of a stopped container don't reach into its volumes as Docker's
-    /// do: a restore could leave the volume empty. Backups and moves use no archives.
+    /// Refuses a volume of Podman whose directory the agent can't use. Podman's archives name no
+    /// owners, and can't replace the top directory of a volume.
     pub(crate) async fn check_engine(&self) -> Result<(), RuntimeError> {
-        let version: Value = self.engine().get("/version").await?;
-        if version["Components"][0]["Name"].as_str().is_some_and(|name| name.contains("Podman")) {
-            return Err(RuntimeError::Refused(format!(
-                "node {} runs Podman, whose volumes can't be saved to or restored from a file; use \
-                 orch backup, or podman volume export and import there",
-                self.owner.node
-            )));
+        if self.engine().podman.is_none() {
+            return Ok(());
         }
-        Ok(())
+        let why = if self.inspect().await?.is_some_and(|volume| has_driver(&volume)) {
+            "the volume has a driver or options"
+        } else {
+            match self.docker.directory(None).await {
+                Ok(_) => return Ok(()),
+                Err(error @ RuntimeError::Unavailable(_)) => return Err(error),
+                Err(_) => "its agent does not run as root on the engine's host",
+            }
+        };
+        Err(RuntimeError::Refused(format!(
+            "node {} runs Podman, and can't use the directory of volume {}: {why}; use podman volume \
+             export and import there",
+            self.owner.node, self.name
+        )))
     }
 
     /// Waits for other operations and for starts of containers, and delays further ones.

@@ -21,6 +21,7 @@ use crate::agent::docker::{files, owners};
 use crate::agent::runtime::RuntimeError;
 use crate::agent::volume_fence::SessionFence;
 use crate::agent::volume_store::{VolumeStore as _, blocking, check_removable};
+use crate::archive::volume::DIRECTORY;
 use crate::env::disk::sync_directory;
 
 /// Another handle of a file, at its beginning.
@@ -42,6 +43,9 @@ impl VolumeOperation {
         };
         let unchanged = |error: RuntimeError| failed(error, "nothing was changed");
         let _lock = self.lock().await?;
+        if self.engine().podman.is_some() {
+            return self.try_exchange(file, cancel, fence).await.map(drop).map_err(unchanged);
+        }
         let pending = self.docker.pending_restore(&self.name);
         let earlier = pending.labels().await?;
         let existing = self.inspect().await?;
@@ -70,6 +74,7 @@ impl VolumeOperation {
     }
 
     /// Unpacks the file into a temporary volume. Returns whether this volume has got its directory.
+    /// Podman has no other way, so there a failed exchange is an error.
     async fn try_exchange(
         &self,
         file: &File,
@@ -83,18 +88,25 @@ impl VolumeOperation {
                 return Err(RuntimeError::Cancelled);
             }
             let exchange = async {
-                let new = self.directory_of(&container).await?;
+                let mut new = self.directory_of(&container).await?;
+                if self.engine().podman.is_some() {
+                    new.push(DIRECTORY);
+                }
                 let written = new.clone();
                 blocking(move || Ok(syncfs(File::open(written)?)?)).await?;
                 self.check_unused().await?;
                 fence.begin_change().await?;
                 self.exchange(new).await
             };
-            let exchanged = exchange.await;
-            if let Err(error) = &exchanged {
-                tracing::debug!(volume = self.name, %error, "can't exchange a volume's directory");
+            match exchange.await {
+                Ok(()) => Ok(true),
+                Err(error) if self.engine().podman.is_some() => Err(error),
+                Err(error) => {
+                    let volume = &self.name;
+                    tracing::debug!(volume, %error, "can't exchange a volume's directory");
+                    Ok(false)
+                }
             }
-            Ok(exchanged.is_ok())
         };
         let replaced = replace.await;
         // Otherwise the next listing removes it.
@@ -214,7 +226,13 @@ impl VolumeOperation {
         file: &File,
         container: &TemporaryContainer,
     ) -> Result<(), RuntimeError> {
-        // From the root, so that the volume's own directory gets its owner and mode too.
-        files::unpack(self.engine(), &container.name, "/", rewound(file)?.into()).await
+        // From the root, so that the volume's own directory gets its owner and mode too. From there,
+        // Podman writes into no volume, so it gets a directory within the volume.
+        let into = match self.engine().podman {
+            Some(_) => format!("/{DIRECTORY}"),
+            None => "/".to_owned(),
+        };
+        let options = files::keeping_owners(&into).build();
+        files::unpack(self.engine(), &container.name, options, rewound(file)?.into()).await
     }
 }

@@ -9,7 +9,9 @@ use tokio::sync::mpsc;
 use super::{ContainerPause, VolumeOperation};
 use crate::agent::docker::files;
 use crate::agent::runtime::{ExecOutput, RuntimeError};
+use crate::agent::volume_store::VolumeStore as _;
 use crate::archive::volume::{self, DIRECTORY, VolumeOrigin};
+use crate::archive::volume_directory::{self, Pipes};
 use crate::limits::{SESSION_CHUNK_BYTES, SESSION_QUEUE_MAX, VOLUME_STALL_MS};
 
 impl VolumeOperation {
@@ -52,14 +54,28 @@ impl VolumeOperation {
         from: &str,
         output: &mpsc::Sender<Bytes>,
     ) -> Result<(Bytes, bool), RuntimeError> {
+        let directory = match self.engine().podman {
+            Some(_) => Some(self.docker.directory(Some(&self.name)).await?.path),
+            None => None,
+        };
+        let reads_archive = directory.is_none();
         let (tar, chunks) = mpsc::channel(SESSION_QUEUE_MAX);
         let (sink, mut compressed) = mpsc::channel(1);
         let origin = VolumeOrigin { project: self.project.clone(), name: self.name.clone() };
         let compressing = tokio::task::spawn_blocking(move || {
             let to = BufWriter::with_capacity(SESSION_CHUNK_BYTES, ChannelWriter(sink));
-            volume::write(&origin, ChannelReader { chunks, rest: Bytes::new() }, to)
+            match directory {
+                // The disks of a directory that can be read are checked, so it may be empty.
+                Some(path) => {
+                    volume_directory::write(&origin, &path, Pipes::Kept, to).map(|()| true)
+                }
+                None => volume::write(&origin, ChannelReader::new(chunks), to),
+            }
         });
         let read = async {
+            if !reads_archive {
+                return Ok(());
+            }
             match files::read(self.engine(), from, &format!("/{DIRECTORY}"), tar).await {
                 // The compression has failed, and has the reason.
                 Err(RuntimeError::Cancelled) => Ok(()),
@@ -87,9 +103,16 @@ impl VolumeOperation {
     }
 }
 
-struct ChannelReader {
+/// Reads in a blocking thread what a task sends.
+pub(in crate::docker) struct ChannelReader {
     chunks: mpsc::Receiver<ExecOutput>,
     rest: Bytes,
+}
+
+impl ChannelReader {
+    pub(in crate::docker) fn new(chunks: mpsc::Receiver<ExecOutput>) -> Self {
+        Self { chunks, rest: Bytes::new() }
+    }
 }
 
 impl Read for ChannelReader {

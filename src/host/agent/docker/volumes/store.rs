@@ -92,7 +92,7 @@ impl Docker {
     /// The engine's directory. An agent in a container, or with the socket of another host, may have
     /// other data under that path.
     async fn local_root(&self) -> Result<PathBuf, RuntimeError> {
-        let info: Value = self.engine.get("/info").await?;
+        let info = self.engine.info().await?;
         let root = info["DockerRootDir"].as_str().unwrap_or_default();
         let inode =
             |path: &str| std::fs::metadata(path).ok().map(|found| (found.dev(), found.ino()));
