@@ -1,42 +1,75 @@
 # shellcheck shell=bash
-# Docker engines of other Debian releases for the tests: unpacked, not installed. Source it after
+# Engines of other Debian releases for the tests: unpacked, not installed. Source it after
 # lib.sh; it needs root.
 
 ENGINES=$(realpath -m "${CARGO_TARGET_DIR:-target}/tmp/engines")
 
-# unpack_docker SUITE : with lists of its own, so that the machine's apt stays as it is.
-unpack_docker() {
-  local top=$ENGINES/$1 mirror package program init=tini-static
-  [ ! -e "$top/complete" ] || return 0
+# unpack_packages SUITE DIRECTORY PACKAGE… : into DIRECTORY/files, with lists of its own, so that the
+# machine's apt stays as it is.
+unpack_packages() {
+  local suite=$1 top=$2 mirror package
+  shift 2
   need patchelf patchelf
   need iptables iptables
-  note "unpacking the Docker engine of Debian $1"
   # shellcheck disable=SC2016 # apt expands it
   mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | sort | sed -n 1p)
   rm -rf "$top"
   mkdir -p "$top"/apt/{lists/partial,archives/partial} "$top/bin"
-  echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror $1 main" >"$top/apt/list"
+  echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror $suite main" >"$top/apt/list"
   cat >"$top/apt/config" <<END
 Dir::Etc::sourcelist "$top/apt/list"; Dir::Etc::sourceparts "-"; Dir::Cache "$top/apt";
 Dir::State::lists "$top/apt/lists"; Dir::State::status "/dev/null"; APT::Sandbox::User "root";
 END
-  [ "$1" != trixie ] || init=tini
-  (
-    cd "$top/apt" && apt-get -c config update &&
-      apt-get -c config download docker.io docker-cli containerd runc "$init" libc6 libseccomp2
-  ) >"$top/log" 2>&1 || fail "the packages of Debian $1 could not be downloaded" "$(tail -n 5 "$top/log")"
+  (cd "$top/apt" && apt-get -c config update && apt-get -c config download "$@") >"$top/log" 2>&1 ||
+    fail "the packages of Debian $suite could not be downloaded" "$(tail -n 5 "$top/log")"
   for package in "$top"/apt/*.deb; do dpkg-deb --extract "$package" "$top/files"; done
-  for program in docker dockerd docker-proxy containerd containerd-shim-runc-v2 runc; do
-    ln -s "$(find "$top"/files/usr/{bin,sbin,libexec} -name $program -type f -print -quit 2>/dev/null)" "$top/bin/$program"
-  done
-  ln -s "$top/files/usr/bin/tini-static" "$top/bin/docker-init"
-  # runc needs its release's C library, also when it executes itself.
-  local libraries
-  libraries=$top/files/usr/lib/$(uname -m)-linux-gnu
-  patchelf --set-interpreter "$(echo "$libraries"/ld-linux-*.so.*)" --force-rpath --set-rpath "$libraries" \
-    "$(realpath "$top/bin/runc")"
   rm -rf "$top/apt"
+}
+
+# link_programs DIRECTORY PROGRAM… : into DIRECTORY/bin.
+link_programs() {
+  local program
+  for program in "${@:2}"; do
+    ln -s "$(find "$1"/files/usr/{bin,sbin,libexec,lib} -name "$program" -type f -print -quit 2>/dev/null)" "$1/bin/$program"
+  done
+}
+
+# use_own_libraries DIRECTORY PROGRAM… : they need their release's C library, also when they execute
+# themselves.
+use_own_libraries() {
+  local libraries program
+  libraries=$1/files/usr/lib/$(uname -m)-linux-gnu
+  for program in "${@:2}"; do
+    patchelf --set-interpreter "$(echo "$libraries"/ld-linux-*.so.*)" --force-rpath --set-rpath "$libraries" \
+      "$(realpath "$1/bin/$program")"
+  done
+}
+
+# unpack_docker SUITE
+unpack_docker() {
+  local top=$ENGINES/$1 init=tini-static
+  [ ! -e "$top/complete" ] || return 0
+  note "unpacking the Docker engine of Debian $1"
+  [ "$1" != trixie ] || init=tini
+  unpack_packages "$1" "$top" docker.io docker-cli containerd runc "$init" libc6 libseccomp2
+  link_programs "$top" docker dockerd docker-proxy containerd containerd-shim-runc-v2 runc
+  ln -s "$top/files/usr/bin/tini-static" "$top/bin/docker-init"
+  use_own_libraries "$top" runc
   touch "$top/complete"
+}
+
+# Podman 5 of Debian 13, with its name server and its init program.
+PODMAN=$ENGINES/podman
+unpack_podman() {
+  [ ! -e "$PODMAN/complete" ] || return 0
+  note 'unpacking Podman of Debian trixie'
+  unpack_packages trixie "$PODMAN" podman conmon runc netavark aardvark-dns catatonit \
+    libc6 libgcc-s1 libseccomp2 libgpgme11t64 libassuan9 libgpg-error0 libsqlite3-0 libsubid5 libaudit1 \
+    libcap-ng0 libselinux1 libsemanage2 libsepol2 libbz2-1.0 libbsd0 libmd0 libcrypt1 libpam0g libacl1 \
+    libattr1 libglib2.0-0t64 libatomic1 libpcre2-8-0 libsystemd0 libcap2
+  link_programs "$PODMAN" podman conmon runc netavark aardvark-dns catatonit
+  use_own_libraries "$PODMAN" podman conmon runc netavark aardvark-dns
+  touch "$PODMAN/complete"
 }
 
 # use_docker SUITE classic|containerd : from now on, `docker` and `dockerd` are these, and each
