@@ -132,7 +132,9 @@ volumes: { data: }
     let name = joined.as_object().unwrap().keys().next().unwrap();
     let internal = docker(&["network", "inspect", "-f", "{{.Internal}}", name]);
     assert_eq!(internal.unwrap(), "true");
-    project.orch(&["exec", "b", "--", "ping", "-c1", "a"]).ok();
+    // Podman allows no raw sockets by default.
+    let ping = project.orch(&["exec", "b", "--", "ping", "-c1", "a"]).says(&["PING a ("]);
+    assert!(ping.code == 0 || crate::support::docker::is_podman(), "{ping}");
 
     project.write(
         "below/job.yaml",

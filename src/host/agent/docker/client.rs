@@ -109,6 +109,7 @@ impl Client {
         let is_podman = found.components.iter().flatten().any(|part| part.name.contains("Podman"));
         let major = release.split('.').next().and_then(|major| major.parse().ok());
         let podman = is_podman.then_some(major.unwrap_or_default());
+        let has_cdi_gpus = is_podman && super::podman::has_cdi_gpus(&release);
         let socket = socket.into();
         let unended = Arc::default();
         let unheld = Vec::new();
@@ -123,7 +124,7 @@ impl Client {
             release,
             podman,
             first_info: Arc::default(),
-            has_cdi_gpus: podman.is_some_and(super::podman::has_cdi_gpus),
+            has_cdi_gpus,
             cpus,
             cgroups,
             abandoned_checks: unended,

@@ -5,9 +5,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use bollard::models::{
-    ContainerCreateBody, DeviceMapping, DeviceRequest, HealthConfig, HostConfig,
-    HostConfigLogConfig, Mount, MountBindOptions, MountType, MountVolumeOptions,
-    MountVolumeOptionsDriverConfig, NetworkingConfig, PortBinding,
+    ContainerCreateBody, DeviceRequest, HealthConfig, HostConfig, HostConfigLogConfig, Mount,
+    MountBindOptions, MountType, MountVolumeOptions, MountVolumeOptionsDriverConfig,
+    NetworkingConfig, PortBinding,
 };
 use bollard::query_parameters::{CreateContainerOptionsBuilder, RemoveContainerOptionsBuilder};
 use tokio::sync::Semaphore;
@@ -312,10 +312,16 @@ fn body(
             bindings.entry(port(published)).or_default().extend(addresses.map(binding));
         }
     }
+    // Podman ignores a request with any other driver.
+    let (driver, prefix) = if engine.has_cdi_gpus {
+        ("cdi", format!("{GPU_DEVICE_KIND}="))
+    } else {
+        ("", String::new())
+    };
     let gpus = (!order.gpus.is_empty()).then(|| {
         vec![DeviceRequest {
-            driver: Some(String::new()),
-            device_ids: Some(order.gpus.iter().map(u32::to_string).collect()),
+            driver: Some(driver.to_owned()),
+            device_ids: Some(order.gpus.iter().map(|index| format!("{prefix}{index}")).collect()),
             capabilities: Some(vec![vec!["gpu".to_owned()]]),
             ..DeviceRequest::default()
         }]
@@ -357,13 +363,6 @@ fn body(
         if !options.iter().any(|option| option.starts_with("ndots:")) {
             options.push("ndots:0".to_owned());
         }
-    }
-    if engine.has_cdi_gpus {
-        // Podman ignores `device_requests`.
-        host.devices.get_or_insert_default().extend(order.gpus.iter().map(|index| DeviceMapping {
-            path_on_host: Some(format!("{GPU_DEVICE_KIND}={index}")),
-            ..DeviceMapping::default()
-        }));
     }
     let own_labels = [
         (LABEL_CLUSTER, order.owner.cluster_label()),

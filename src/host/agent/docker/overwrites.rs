@@ -54,14 +54,20 @@ pub(super) async fn check(
             container.directories.extend(is_directory.then_some((wanted, Some(path))));
             continue;
         };
-        let Some(found) = container.stat(&path).await? else {
-            container.directories.insert(wanted, None);
-            continue;
-        };
-        let is_same = match &content {
-            Content::Directory => found.kind == "directory",
-            Content::File { size, .. } if found.kind != "file" || found.size != *size => false,
-            Content::Symlink(_) if found.kind != "link" => false,
+        let is_same = match (&content, container.stat(&path).await?) {
+            // A parent of the mount, which Podman makes only at the start.
+            (_, None) if !path.starts_with(volume) => false,
+            (_, None) => {
+                container.directories.insert(wanted, None);
+                continue;
+            }
+            (Content::Directory, Some(found)) => found.kind == "directory",
+            (Content::File { size, .. }, Some(found))
+                if found.kind != "file" || found.size != *size =>
+            {
+                false
+            }
+            (Content::Symlink(_), Some(found)) if found.kind != "link" => false,
             _ => container.has_content(&path, archive, content.clone()).await?,
         };
         if !is_same {

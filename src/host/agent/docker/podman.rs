@@ -17,6 +17,8 @@ use crate::model::engine::EngineFeature;
 pub(super) const SUPPORTED_VERSION: u32 = 5;
 /// The kind of the devices through which Podman gives GPUs to a container.
 pub(super) const GPU_DEVICE_KIND: &str = "nvidia.com/gpu";
+/// The first version whose API takes them.
+const CDI_VERSION: [u32; 2] = [5, 4];
 /// Where it looks for descriptions of such devices (Container Device Interface).
 const CDI_DIRECTORIES: [&str; 2] = ["/etc/cdi", "/var/run/cdi"];
 /// Where it looks for hooks, the older way to GPUs. NVIDIA's reads the task's environment.
@@ -43,8 +45,9 @@ pub(super) async fn missing_features(engine: &Engine) -> BTreeSet<EngineFeature>
 }
 
 /// Whether this host describes its GPUs as devices, and this version's API takes them.
-pub(super) fn has_cdi_gpus(version: u32) -> bool {
-    version >= SUPPORTED_VERSION && mention(CDI_DIRECTORIES, GPU_DEVICE_KIND)
+pub(super) fn has_cdi_gpus(release: &str) -> bool {
+    let version: Vec<u32> = release.split('.').map_while(|part| part.parse().ok()).collect();
+    version[..] >= CDI_VERSION[..] && mention(CDI_DIRECTORIES, GPU_DEVICE_KIND)
 }
 
 /// Whether a file in one of the directories contains the text.
