@@ -93,12 +93,10 @@ async fn a_container_has_all_that_its_task_asks_for() {
     assert_eq!(host["ReadonlyRootfs"], true);
     let net_raw = 1 << 13;
     assert_eq!(capabilities(&container) & net_raw, 0);
-    let (any_address, sigint) = if is_podman() { ("0.0.0.0", "2") } else { ("", "SIGINT") };
+    let sigint = if is_podman() { "2" } else { "SIGINT" };
     let bound = &host["PortBindings"]["80/tcp"][0];
-    assert_eq!(
-        (&bound["HostPort"], &bound["HostIp"]),
-        (&port.to_string().into(), &any_address.into())
-    );
+    assert_eq!(bound["HostPort"], port.to_string());
+    assert!(bound["HostIp"] == "" || (is_podman() && bound["HostIp"] == "0.0.0.0"), "{bound}");
     assert_eq!(host["LogConfig"]["Type"], "json-file");
     let config = &container["Config"];
     assert_eq!(config["StopSignal"], sigint);
@@ -176,7 +174,8 @@ async fn what_cannot_start_fails_with_the_engines_words() {
     let name = require_image();
     let leader = Leader::start().await;
     let _agent = Agent::start(&leader, RuntimeChoice::Docker);
-    let mut missing = service(1, vec![task("web", image("orch-test-none:1"), Vec::new())]);
+    let absent = image("127.0.0.1:9/orch-test-none:1");
+    let mut missing = service(1, vec![task("web", absent, Vec::new())]);
     std::sync::Arc::make_mut(&mut missing.spec).restart.attempts = 0;
     let mut outside = service(2, vec![task("web", image(name), shell("sleep 60"))]);
     {

@@ -87,7 +87,7 @@ fn an_engine_stays_down_across_a_restart_of_its_agent_unless_that_wants_none() {
         let mut site = recovered_later();
         site.kill_engine();
         let node = |site: &Site| site.cluster.state.node(&on("n0").node).unwrap().clone();
-        let mut spec = node(&site).spec;
+        let mut spec = node(&site).spec.clone();
         spec.attributes.remove("docker.version");
         if wants_engine {
             spec.attributes
