@@ -113,6 +113,7 @@ async function first_job(page) {
 
   await page.keyboard.press('Control+k');
   await page.getByRole('combobox', { name: 'Go to a job, project, node or page' }).fill('node n1');
+  await page.getByRole('option', { name: 'n1' }).waitFor();
   await page.keyboard.press('Enter');
   await heading(page, /^n1/).waitFor();
 }

@@ -41,7 +41,9 @@ fn create_refuses_what_exists_and_put_does_not() {
         let [first, others @ ..] = all;
         first.ok();
         for other in others {
-            other.code(4).says(&["exists"]);
+            // The loser of a race for a variable is refused as with `--if-index 0`.
+            let said = other.code(4).stderr;
+            assert!(said.contains("exists") || said.contains("not at 0"), "{noun}: {said}");
         }
         orch(&format!("{noun} put {rest}")).ok();
         orch(&format!("{noun} list")).ok();
