@@ -570,7 +570,7 @@ mod tests {
         let grep = Some("^ten".parse().unwrap());
         let found = log.texts(&LogQuery { tail: Some(3), grep: grep.clone(), ..query() });
         assert_eq!(found, ["ten 70", "ten 80", "ten 90"]);
-        assert_eq!(log.texts(&LogQuery { grep, ..query() }).len(), 10 - 1);
+        assert_eq!(log.texts(&LogQuery { grep, ..query() }).len(), 10);
     }
 
     #[test]
