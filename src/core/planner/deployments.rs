@@ -20,7 +20,7 @@ use crate::model::job::{JobKind, Promotion, UpdateStrategy};
 use crate::model::name::JobId;
 use crate::model::node::Node;
 use crate::model::reason::Reason;
-use crate::model::time::Timestamp;
+use crate::model::time::{Millis, Timestamp};
 use crate::state::volumes::VolumeWait;
 use crate::state::{Command, Job, State};
 
@@ -106,7 +106,9 @@ pub(super) fn update_status(pass: &mut Pass<'_>, id: &JobId, job: &Job) -> bool 
     // A service without replicas says nothing about a version that was aborted.
     let of_none = late && job.replicas() == 0 && job.spec().kind != JobKind::System;
     if all_ready && old == 0 && !waiting && !of_none {
-        pass.plan.commands.push(Command::CompleteDeployment { deployment: deployment.id });
+        if job.spec().update.min_healthy == Millis(0) || !has_silent_replica(pass, id, job) {
+            pass.plan.commands.push(Command::CompleteDeployment { deployment: deployment.id });
+        }
         return false;
     }
     if deployment.status != DeploymentStatus::Running {
@@ -114,8 +116,7 @@ pub(super) fn update_status(pass: &mut Pass<'_>, id: &JobId, job: &Job) -> bool 
     }
     if waiting && let Some(since) = promotable_since(pass.state, pass.inputs.now, job, deployment) {
         if let Some(Promotion::After(after)) = job.spec().update.strategy.promotion() {
-            let state = pass.state;
-            if state.live_of(id).any(|one| job.runs_current(one.version) && pass.is_suspect(one)) {
+            if has_silent_replica(pass, id, job) {
                 return false;
             }
             let due = pass.postponed(since) + after;
@@ -147,6 +148,12 @@ pub(super) fn update_status(pass: &mut Pass<'_>, id: &JobId, job: &Job) -> bool 
         revert: job.spec().update.auto_revert,
     });
     true
+}
+
+/// Whether the agent of a replica of the current version is silent, and so would report no crash.
+fn has_silent_replica(pass: &mut Pass<'_>, id: &JobId, job: &Job) -> bool {
+    let state = pass.state;
+    state.live_of(id).any(|alloc| job.runs_current(alloc.version) && pass.is_suspect(alloc))
 }
 
 /// Why a canary or a second set can never start: its agent holds it back while the old allocation

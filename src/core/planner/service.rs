@@ -145,8 +145,10 @@ impl<'s> ServicePass<'_, 's> {
         }
     }
 
-    /// No event announces that an allocation has been ready for long enough.
+    /// No event announces that an allocation has been ready for long enough, or that its agent
+    /// answers again.
     fn replan_when_settled(&mut self, alloc: &Allocation) {
+        self.pass.is_suspect(alloc);
         let at = alloc.ready_since + self.job.spec().update.min_healthy;
         if alloc.available() && at > self.pass.inputs.now {
             self.pass.plan.schedule_replan(at);
@@ -158,8 +160,9 @@ impl<'s> ServicePass<'_, 's> {
         self.pass.stop(alloc.id, reason);
     }
 
+    /// Whether an allocation may take the place of another. A silent agent would report no crash.
     fn is_settled(&self, alloc: &Allocation) -> bool {
-        self.settled.contains(alloc)
+        self.settled.contains(alloc) && !self.pass.inputs.suspect.contains(&alloc.node)
     }
 
     /// Whether an allocation receives traffic.

@@ -215,7 +215,7 @@ fn roll<'s>(
         let leaving = live.iter().any(|alloc| !alloc.is_active());
         let unsettled = live.iter().any(|alloc| {
             let old = !job.runs_current(alloc.version);
-            !(alloc.available() && (old || settled.contains(alloc)))
+            !(alloc.available() && (old || (settled.contains(alloc) && !pass.is_suspect(alloc))))
         });
         touched += usize::from(new || leaving);
         in_flight += usize::from(unsettled);
@@ -297,7 +297,7 @@ fn restart_outdated(
         if outdated.contains(&alloc.id) {
             turns.push(alloc);
         }
-        in_flight += u32::from(!settled.contains(alloc));
+        in_flight += u32::from(!settled.contains(alloc) || pass.is_suspect(alloc));
         let settles_at = alloc.ready_since + job.spec().update.min_healthy;
         if alloc.available() && settles_at > pass.inputs.now {
             pass.plan.schedule_replan(settles_at);

@@ -577,6 +577,22 @@ mod tests {
     }
 
     #[test]
+    fn a_container_avoids_an_engine_that_lacks_what_it_needs() {
+        let plain = crate::jobfile::read("{ job: a, image: a }", crate::jobfile::Format::Yaml);
+        let plain = plain.unwrap().remove(0);
+        let mut with_init = plain.clone();
+        with_init.tasks[0].options.init = true;
+        let mut node = Node::example("n1");
+        node.capabilities = Some(Capabilities::of_agent());
+        node.attributes.insert(NodeSpec::ENGINE_LACKS.into(), "later,gpus,log_drivers".into());
+        assert_eq!(refusal_of_job(&with_init, &node), None);
+        node.attributes.insert(NodeSpec::ENGINE_LACKS.into(), "later,init,name_server".into());
+        let why = refusal_of_job(&with_init, &node).map(|why| why.to_string());
+        assert_eq!(why.as_deref(), Some("no init without Podman's catatonit"));
+        assert_eq!(refusal_of_job(&plain, &node), None);
+    }
+
+    #[test]
     fn a_part_of_a_sent_directory_needs_an_agent_that_creates_it() {
         let mut spec = mounting(VolumeSource::Named("shop.dir.data".into()), false);
         spec.tasks[0].options.mounts.entry("d".into()).or_default().subpath = Some("db".into());

@@ -83,3 +83,21 @@ fn a_restart_between_two_ready_reports_begins_min_healthy_again() {
         assert_eq!(cluster.deployment("web").status, status);
     }
 }
+
+#[test]
+fn a_replica_whose_agent_is_silent_neither_replaces_another_nor_ends_a_deployment() {
+    for order in [UpdateOrder::StartFirst, UpdateOrder::StopFirst] {
+        let mut cluster = updating(5, 1, UpdatePolicy { order: Some(order), ..UpdatePolicy::default() });
+        cluster.settle();
+        let running = cluster.running("web");
+        let count = running.len();
+        let new = running.iter().find(|alloc| alloc.version == 2).unwrap().node.clone();
+        cluster.suspect.insert(new);
+        cluster.live_through(Millis::from_secs(5));
+        assert_eq!(cluster.running("web").len(), count);
+        assert_eq!(cluster.deployment("web").status, DeploymentStatus::Running);
+        cluster.suspect.clear();
+        cluster.live_through(SECOND);
+        assert_eq!(cluster.deployment("web").status, DeploymentStatus::Successful);
+    }
+}
