@@ -55,6 +55,8 @@ pub const PROJECT_TEMPORARY_CONTAINERS_MAX: usize = 8;
 pub const VOLUME_STALL_MS: u64 = 60_000;
 /// Disk space that the file of `orch volume restore` must leave free on the node.
 pub const VOLUME_RESTORE_FREE_BYTES: u64 = 256 << 20;
+/// Disk space that the archives of steps must leave free on a node, unless that is 5 % of its disk.
+pub const STEP_FILES_FREE_BYTES: u64 = 256 << 20;
 /// Containers that an agent starts or stops at the same time.
 pub const AGENT_STARTS_AT_ONCE: usize = 8;
 /// Bytes of one log line; a longer one is sent in parts, which are marked.

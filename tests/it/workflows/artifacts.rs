@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::{ended, run, run_until, step};
 use crate::support::docker::require_image;
-use crate::support::{Cluster, LONG, wait_until};
+use crate::support::{Cluster, LONG, SmallDisk, wait_until};
 
 /// The artifacts of a run, as `STEP/PATH` or `STEP/CELL/PATH`.
 fn listed(cluster: &Cluster, run: &str) -> Vec<String> {
@@ -261,4 +261,28 @@ fn a_watchdog_does_not_wait_for_the_usage_of_containers() {
     cluster.orch(&["run", &file, "--detach"]).ok();
     assert!(message(&ended(&cluster, "hangs.1"), "it").contains("no sign of life"));
     assert!(usage_requests.try_recv().is_err(), "the first sample is still in flight");
+}
+
+#[test]
+fn the_archives_of_steps_do_not_fill_the_disk_of_a_node() {
+    let mut cluster = Cluster::single("process");
+    let _disk = SmallDisk::mount(&cluster.path().join("n2"), "16m");
+    cluster.agent("n2", &["--runtime", "process"]);
+    let job = "job: big
+steps:
+  there: { run: head -c 17M /dev/zero > f, artifacts: f, placement: { node: n1 } }
+  fetch: { needs: there, run: 'true', placement: { node: n2 } }
+  keep:
+    needs: { fetch: ended }
+    run: head -c 9M /dev/zero > f
+    artifacts: f
+    placement: { node: n2 }
+";
+    run(&cluster, job).code(1);
+    let status = ended(&cluster, "big.1");
+    for name in ["fetch", "keep"] {
+        let why = message(&status, name);
+        assert!(why.contains("not enough free space on the node's disk"), "{why}");
+    }
+    cluster.kill("n2");
 }

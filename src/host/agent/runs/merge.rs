@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use tempfile::TempPath;
 
 use super::error::StepFilesError;
+use super::spool::KeepingReserve;
 use crate::archive::ArchiveError;
 use crate::archive::bundle::TarBundle;
 use crate::archive::index::{self, Content};
@@ -56,7 +57,7 @@ pub(super) fn merge(inputs: Vec<MergeInput>, to: &Path) -> Result<(), StepFilesE
     let displaced = check_conflicts(&inputs)?;
     let unwritable = |source: io::Error| StepFilesError::File { path: to.to_owned(), source };
     let file = File::create(to).map_err(unwritable)?;
-    let mut bundle = TarBundle::new(BufWriter::new(file));
+    let mut bundle = TarBundle::new(BufWriter::new(KeepingReserve(file)));
     for (input, displaced) in inputs.into_iter().zip(displaced) {
         let place = |name: &Path| {
             let path = Path::new(&input.files.into).join(name);

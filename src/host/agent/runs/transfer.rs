@@ -16,7 +16,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
-use super::spool::Spool;
+use super::spool::{Spool, check_reserve};
 use crate::agent::measurements::ranked;
 use crate::archive::checksum::ChecksumWriter;
 use crate::env::Env;
@@ -352,6 +352,8 @@ impl TransferClient {
         let mut file = ChunkedFile::create(self.env.offload, to).await.map_err(unwritable)?;
         let mut hasher = ChecksumWriter::new(io::sink());
         let length = loop {
+            let disk = rustix::fs::statvfs(to).map_err(io::Error::from);
+            disk.and_then(|disk| check_reserve(&disk, piece.data.len())).map_err(unwritable)?;
             let hash = async { hasher.write_all(&piece.data) };
             let (written, hashed) = tokio::join!(biased; file.write(piece.data.clone()), hash);
             written.and(hashed).map_err(unwritable)?;
