@@ -139,7 +139,7 @@ impl Docker {
         let allowed = &self.settings.allowed;
         let member = self.cluster_member(order).await?;
         if !order.spec.options.networks.is_empty() {
-            podman::isolate_networks(engine).await;
+            podman::isolate_networks(engine, allowed).await?;
         }
         if let Some(handle) = reuse
             && create::has_same_paths(engine, handle, order, allowed).await?

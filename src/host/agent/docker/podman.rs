@@ -9,7 +9,9 @@ use tokio::process::Command;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::client::Client as Engine;
+use super::engine::LABEL_CLUSTER;
 use super::messages::is_missing_init;
+use super::options::HostAccess;
 use crate::agent::runtime::RuntimeError;
 use crate::model::engine::EngineFeature;
 
@@ -113,25 +115,63 @@ fn is_supported(engine: &Engine) -> bool {
 
 /// Keeps the containers of Podman's default network out of the networks of projects, except for
 /// published ports, as Docker does. Podman's own option for that would block those ports too.
-pub(super) async fn isolate_networks(engine: &Engine) {
+///
+/// # Errors
+/// The rules can't be set, in a cluster whose projects are kept apart.
+pub(super) async fn isolate_networks(
+    engine: &Engine,
+    allowed: &HostAccess,
+) -> Result<(), RuntimeError> {
     if !is_supported(engine) {
-        return;
+        return Ok(());
     }
-    let rules = format!(
-        "add table inet orch_podman; \
-         add chain inet orch_podman forward {{ type filter hook forward priority -1; }}; \
-         flush chain inet orch_podman forward; \
-         add rule inet orch_podman forward iifname \"podman*\" oifname \"{BRIDGE_PREFIX}*\" \
-         ct state new ct status & dnat == 0 drop"
-    );
+    let networks: Vec<Value> = engine.get("/libpod/networks/json").await?;
+    let rules = isolation_rules(&networks);
     let problem = match Command::new("nft").arg(rules).kill_on_drop(true).output().await {
-        Ok(done) if done.status.success() => return,
+        Ok(done) if done.status.success() => return Ok(()),
         Ok(done) => String::from_utf8_lossy(&done.stderr).trim().to_owned(),
         Err(error) => error.to_string(),
     };
-    tracing::warn!(
-        problem,
-        "containers without networks can reach those of other projects; install nftables, and run \
-         the agent as root"
+    let why = format!(
+        "containers of other projects could reach this task's networks (nft: {problem}); install \
+         nftables on the node, and run its agent as root"
     );
+    if !allowed.is_unrestricted {
+        return Err(RuntimeError::Failed(why));
+    }
+    tracing::warn!(why, "Podman's networks are not isolated");
+    Ok(())
+}
+
+/// The commands for `nft`. A bridge has another name if an older agent or `driver_opts` chose it.
+fn isolation_rules(networks: &[Value]) -> String {
+    let own = networks.iter().filter(|network| network["labels"][LABEL_CLUSTER].is_string());
+    let is_plain = |name: &&str| name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
+    let named = own.filter_map(|network| network["network_interface"].as_str()).filter(is_plain);
+    let others = named.filter(|name| !name.starts_with(BRIDGE_PREFIX)).map(str::to_owned);
+    let mut rules = "add table inet orch_podman; \
+         add chain inet orch_podman forward { type filter hook forward priority -1; }; \
+         flush chain inet orch_podman forward"
+        .to_owned();
+    for bridge in others.chain([format!("{BRIDGE_PREFIX}*")]) {
+        rules += &format!(
+            "; add rule inet orch_podman forward iifname \"podman*\" iifname != \"{bridge}\" \
+             oifname \"{bridge}\" ct state new ct status & dnat == 0 drop"
+        );
+    }
+    rules
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_networks_of_older_agents_are_isolated_too_but_not_those_of_others() {
+        let own = |bridge| json!({ "network_interface": bridge, "labels": { LABEL_CLUSTER: "c" } });
+        let other = json!({ "network_interface": "podman2" });
+        let rules = isolation_rules(&[own("podman1"), other, own("orch-p1"), own("a\"; flush")]);
+        let bridges = rules.split("oifname \"").skip(1).filter_map(|rest| rest.split('"').next());
+        assert_eq!(Vec::from_iter(bridges), ["podman1", "orch-p*"]);
+    }
 }
