@@ -305,6 +305,16 @@ fn contexts_keep_clusters_with_their_tokens() {
     home.orch(&["context", "rm", "test"], "").ok().says(&["select another"]);
     home.orch(&["context", "rm", "test"], "").code(3);
 
+    // Of simultaneous commands none is lost, and only one creates a name.
+    let create = |name: &str| home.orch(&["context", "create", name, "--addr", &insecure], "");
+    let created = std::thread::scope(|scope| {
+        let names = ["a", "b", "c", "d"].repeat(3).into_iter();
+        let threads: Vec<_> = names.map(|name| scope.spawn(move || create(name))).collect();
+        threads.into_iter().map(|thread| thread.join().unwrap()).collect::<Vec<_>>()
+    });
+    assert_eq!(created.iter().filter(|done| done.stdout.contains(" added")).count(), 4);
+    assert_eq!(home.orch(&["context", "ls", "-o", "json"], "").json().as_array().unwrap().len(), 5);
+
     std::fs::write(home.file(), "{").unwrap();
     home.orch(&["ps"], "").code(1).says(&["contexts.json"]);
     home.orch(&["version"], "").ok();

@@ -100,12 +100,12 @@ const HINT: &str = "orch context ls";
 
 pub(crate) async fn run(args: ContextArgs, globals: &Globals) -> Outcome {
     let path = file_path()?;
-    let mut file = ContextFile::read(&path)?;
     let missing =
         |name: &str| Failure::new(Exit::NOT_FOUND, format!("context {name} not found")).hint(HINT);
     match args.verb {
-        ContextVerb::Add(args) => add(args, file, &path, globals).await?,
+        ContextVerb::Add(args) => add(args, &path, globals).await?,
         ContextVerb::Use { name } => {
+            let (mut file, _lock) = ContextFile::read_locked(&path)?;
             if !file.contexts.contains_key(&name) {
                 return Err(missing(&name));
             }
@@ -114,8 +114,9 @@ pub(crate) async fn run(args: ContextArgs, globals: &Globals) -> Outcome {
             let output = Context::offline(globals)?.output;
             output.value(&json!({ "selected": name }), || format!("{name} selected"))?;
         }
-        ContextVerb::Ls => list(&file, globals)?,
+        ContextVerb::Ls => list(&ContextFile::read(&path)?, globals)?,
         ContextVerb::Rm { name } => {
+            let (mut file, _lock) = ContextFile::read_locked(&path)?;
             if file.contexts.remove(&name).is_none() {
                 return Err(missing(&name));
             }
@@ -163,7 +164,6 @@ pub(crate) fn cluster(globals: &Globals, cacert: Option<PathBuf>) -> Result<Save
 
 async fn add(
     args: AddArgs,
-    mut file: ContextFile,
     path: &Path,
     globals: &Globals,
 ) -> Result<(), Failure> {
@@ -180,6 +180,7 @@ async fn add(
     let context = Context::with(ClusterConnection::from_context(saved.clone())?, globals)?;
     let who: Whoami = context.client.json(ApiCall::get(["whoami"])).await?;
     let name = args.name;
+    let (mut file, _lock) = ContextFile::read_locked(path)?;
     let replaced = file.contexts.insert(name.clone(), saved).is_some();
     check_new(format!("context {name}"), async { Ok(replaced) }, &context).await?;
     let selected = file.selected.get_or_insert_with(|| name.clone()) == &name;

@@ -114,7 +114,7 @@ pub(crate) async fn login(args: LoginArgs, globals: &Globals) -> Outcome {
 
 /// Reads the file again: a login takes a while.
 fn store(path: &Path, name: &str, saved: SavedContext) -> Result<(), Failure> {
-    let mut file = ContextFile::read(path)?;
+    let (mut file, _lock) = ContextFile::read_locked(path)?;
     file.contexts.insert(name.to_owned(), saved);
     file.selected.get_or_insert_with(|| name.to_owned());
     file.write(path)

@@ -88,7 +88,20 @@ impl ContextFile {
         })
     }
 
-    /// Replaces the file. Only its owner can read it.
+    /// Reads the file in order to change it. Other commands that do so wait until the lock is dropped.
+    pub(crate) fn read_locked(path: &Path) -> Result<(Self, File), Failure> {
+        let dir = path.parent().unwrap_or(path);
+        let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
+        let lock = made.and_then(|()| File::open(dir)).and_then(|lock| match lock.lock() {
+            Err(error) if error.kind() != io::ErrorKind::Unsupported => Err(error),
+            Ok(()) | Err(_) => Ok(lock),
+        });
+        let failed = |error| Failure::failed(format!("can't write {}: {error}", path.display()));
+        let lock = lock.map_err(failed)?;
+        Ok((Self::read(path)?, lock))
+    }
+
+    /// Replaces the file that [`Self::read_locked`] has read. Only its owner can read it.
     pub(crate) fn write(&self, path: &Path) -> Result<(), Failure> {
         let wrong = |why: String| Failure::failed(format!("can't write {}: {why}", path.display()));
         let mut bytes =
@@ -100,10 +113,6 @@ impl ContextFile {
             ))
             .hint("orch context rm"));
         }
-        let made = match path.parent() {
-            Some(dir) => fs::DirBuilder::new().recursive(true).mode(0o700).create(dir),
-            None => Ok(()),
-        };
-        made.and_then(|()| replace(path, &bytes)).map_err(|error| wrong(error.to_string()))
+        replace(path, &bytes).map_err(|error| wrong(error.to_string()))
     }
 }
