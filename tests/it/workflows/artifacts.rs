@@ -270,13 +270,13 @@ fn the_archives_of_steps_do_not_fill_the_disk_of_a_node() {
     cluster.agent("n2", &["--runtime", "process"]);
     let job = "job: big
 steps:
-  there: { run: head -c 17M /dev/zero > f, artifacts: f, placement: { node: n1 } }
-  fetch: { needs: there, run: 'true', placement: { node: n2 } }
+  there: { run: head -c 17M /dev/zero > f, artifacts: f, placement: { require: [node.name == n1] } }
+  fetch: { needs: there, run: 'true', placement: { require: [node.name == n2] } }
   keep:
     needs: { fetch: ended }
     run: head -c 9M /dev/zero > f
     artifacts: f
-    placement: { node: n2 }
+    placement: { require: [node.name == n2] }
 ";
     run(&cluster, job).code(1);
     let status = ended(&cluster, "big.1");
