@@ -13,20 +13,26 @@ pub mod index;
 pub mod owner;
 pub mod pattern;
 pub mod volume;
+#[cfg(target_os = "linux")]
 pub mod volume_directory;
 
 use std::cell::Cell;
 use std::ffi::{OsStr, OsString};
-use std::fs::{self, File, Metadata, Permissions};
+use std::fs::{self, File, Permissions};
 use std::io::{self, Read, Write};
-use std::os::fd::AsRawFd as _;
-use std::os::unix::fs::{FileTypeExt as _, OpenOptionsExt as _, PermissionsExt as _};
+use std::os::fd::{AsFd as _, BorrowedFd};
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Component, Path, PathBuf};
 use std::rc::Rc;
 use std::time::{Duration, SystemTime};
 
-use rustix::fs::OFlags;
+use rustix::fs::{AtFlags, CWD, Dir, FileType, Mode, OFlags, openat, readlinkat, statat};
+use rustix::io::Errno;
 use tar::{Archive, Builder, Entry, EntryType, Header};
+
+/// The type and permissions of every symbolic link.
+const SYMLINK_MODE: u32 = 0o120_777;
 
 /// Why packing or unpacking failed.
 #[derive(Debug, thiserror::Error)]
@@ -105,7 +111,6 @@ impl<W: Write> Write for AbortableWriter<W> {
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
 fn append_all(
     builder: &mut Builder<impl Write>,
     path: &Path,
@@ -116,23 +121,16 @@ fn append_all(
     let mut waiting = vec![top];
     while let Some(found) = waiting.pop() {
         let path = &found.path;
-        let reach = found.open_path();
-        let data = fs::symlink_metadata(&reach).map_err(at(path));
-        match data.and_then(|data| append(builder, &found, &data)) {
-            Ok(true) => {}
-            Ok(false) => continue,
+        let directory = match append(builder, &found) {
+            Ok(Some(directory)) => Rc::new(directory),
+            Ok(None) => continue,
             // Files may be deleted while the directory is read. Nothing of this one was written
             // yet.
             Err(error) if error.is_not_found() && found.parent.is_some() => continue,
             Err(error) => return Err(error),
-        }
-        let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW;
-        let opened =
-            File::options().read(true).custom_flags(flags.bits().cast_signed()).open(&reach);
-        let directory = Rc::new(opened.map_err(at(path))?);
+        };
         let mut below = Vec::new();
-        for entry in fs::read_dir(fd_path(&directory)).map_err(at(path))? {
-            let name = entry.map_err(at(path))?.file_name();
+        for name in names_in(&directory).map_err(at(path))? {
             below.push(SourceEntry {
                 parent: Some(directory.clone()),
                 path: path.join(&name),
@@ -146,9 +144,22 @@ fn append_all(
     Ok(())
 }
 
+fn names_in(directory: &File) -> io::Result<Vec<OsString>> {
+    let mut names = Vec::new();
+    for entry in Dir::read_from(directory)? {
+        let entry = entry?;
+        let name = OsStr::from_bytes(entry.file_name().to_bytes());
+        if name != "." && name != ".." {
+            names.push(name.to_owned());
+        }
+    }
+    Ok(names)
+}
+
 /// A file or directory that is to be packed.
 struct SourceEntry {
-    /// The open directory that contains it; none for the root entry.
+    /// The open directory that contains it, which stays valid even if it is replaced by a link;
+    /// none for the root entry.
     parent: Option<Rc<File>>,
     /// Where it was found, for messages.
     path: PathBuf,
@@ -156,71 +167,81 @@ struct SourceEntry {
     name: PathBuf,
 }
 
-/// The path of an open directory. It stays valid even if the directory is replaced by a link.
-fn fd_path(directory: &File) -> PathBuf {
-    PathBuf::from(format!("/proc/self/fd/{}", directory.as_raw_fd()))
-}
-
 impl SourceEntry {
-    /// The path that is opened.
-    fn open_path(&self) -> PathBuf {
+    /// A directory, and the entry's path from there.
+    fn place(&self) -> (BorrowedFd<'_>, &Path) {
         match (&self.parent, self.path.file_name()) {
-            (Some(parent), Some(name)) => fd_path(parent).join(name),
-            _ => self.path.clone(),
+            (Some(parent), Some(name)) => (parent.as_fd(), Path::new(name)),
+            _ => (CWD, &self.path),
         }
     }
 }
 
-/// Writes one entry. Returns whether it is a directory.
-#[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
+/// Writes one entry. Returns it if it is a directory.
 fn append(
     builder: &mut Builder<impl Write>,
     found: &SourceEntry,
-    data: &Metadata,
-) -> Result<bool, ArchiveError> {
-    let path = &found.path;
+) -> Result<Option<File>, ArchiveError> {
     let name = &found.name;
-    let reach = found.open_path();
-    let kind = data.file_type();
+    let (parent, path) = found.place();
+    let unreadable = |error: io::Error| at(&found.path)(error);
+    let failed = |error: Errno| unreadable(error.into());
+    let stat = statat(parent, path, AtFlags::SYMLINK_NOFOLLOW).map_err(failed)?;
     let mut header = Header::new_gnu();
-    header.set_metadata(data);
-    if kind.is_dir() {
-        // Without a name, only the directory's contents are written.
-        if !name.as_os_str().is_empty() {
-            header.set_size(0);
-            builder.append_data(&mut header, name, io::empty()).map_err(ArchiveError::Sink)?;
+    match FileType::from_raw_mode(stat.st_mode) {
+        FileType::Directory => {
+            let directory = open_at(parent, path, OFlags::DIRECTORY).map_err(unreadable)?;
+            // Without a name, only the directory's contents are written.
+            if !name.as_os_str().is_empty() {
+                header.set_metadata(&directory.metadata().map_err(unreadable)?);
+                header.set_size(0);
+                builder.append_data(&mut header, name, io::empty()).map_err(ArchiveError::Sink)?;
+            }
+            return Ok(Some(directory));
         }
-        return Ok(true);
+        FileType::Symlink => {
+            let target = readlinkat(parent, path, Vec::new()).map_err(failed)?;
+            header.set_entry_type(EntryType::Symlink);
+            header.set_mode(SYMLINK_MODE);
+            header.set_uid(stat.st_uid.into());
+            header.set_gid(stat.st_gid.into());
+            header.set_mtime(stat.st_mtime.try_into().unwrap_or(0));
+            header.set_size(0);
+            let target = OsStr::from_bytes(target.as_bytes());
+            builder.append_link(&mut header, name, target).map_err(ArchiveError::Sink)?;
+        }
+        FileType::RegularFile => {
+            let file = open_file_at(parent, path).map_err(unreadable)?;
+            let data = file.metadata().map_err(unreadable)?;
+            header.set_metadata(&data);
+            // The header states this length, so a file that grows or shrinks meanwhile is cut or
+            // padded.
+            let exactly = ExactReader { file, left: data.len() };
+            builder.append_data(&mut header, name, exactly).map_err(ArchiveError::Sink)?;
+        }
+        FileType::Socket | FileType::Fifo | FileType::BlockDevice | FileType::CharacterDevice => {}
+        FileType::Unknown => return Err(refused(&found.path, "unknown file type")),
     }
-    if kind.is_symlink() {
-        let target = fs::read_link(&reach).map_err(at(path))?;
-        header.set_size(0);
-        builder.append_link(&mut header, name, target).map_err(ArchiveError::Sink)?;
-    } else if kind.is_file() {
-        let file = open_file(&reach).map_err(at(path))?;
-        // The header states this length, so a file that grows or shrinks meanwhile is cut or
-        // padded.
-        let exactly = ExactReader { file, left: data.len() };
-        builder.append_data(&mut header, name, exactly).map_err(ArchiveError::Sink)?;
-    } else if !(kind.is_socket()
-        || kind.is_fifo()
-        || kind.is_block_device()
-        || kind.is_char_device())
-    {
-        return Err(refused(path, "unknown file type"));
-    }
-    Ok(false)
+    Ok(None)
+}
+
+/// Opens for reading, without following a link.
+fn open_at(parent: BorrowedFd<'_>, path: &Path, flags: OFlags) -> io::Result<File> {
+    let flags = flags | OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    Ok(openat(parent, path, flags, Mode::empty())?.into())
+}
+
+fn open_file_at(parent: BorrowedFd<'_>, path: &Path) -> io::Result<File> {
+    let file = open_at(parent, path, OFlags::NONBLOCK)?;
+    if file.metadata()?.is_file() { Ok(file) } else { Err(io::Error::other("not a file any more")) }
 }
 
 /// Opens a regular file, without following a link.
 ///
 /// # Errors
 /// It is no longer a regular file, or can't be read.
-#[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
 pub fn open_file(path: &Path) -> io::Result<File> {
-    let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK;
-    let file = File::options().read(true).custom_flags(flags.bits().cast_signed()).open(path)?;
-    if file.metadata()?.is_file() { Ok(file) } else { Err(io::Error::other("not a file any more")) }
+    open_file_at(CWD, path)
 }
 
 /// Reads exactly `left` bytes of a file; missing ones are zeros.

@@ -43,7 +43,12 @@ impl Clock for SystemClock {
 
     #[expect(clippy::disallowed_methods, reason = "this is the place")]
     fn uptime(&self) -> Duration {
-        let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
+        #[cfg(target_os = "linux")]
+        let id = rustix::time::ClockId::Boottime;
+        // On macOS, this one includes sleep.
+        #[cfg(not(target_os = "linux"))]
+        let id = rustix::time::ClockId::Monotonic;
+        let time = rustix::time::clock_gettime(id);
         Duration::new(time.tv_sec.unsigned_abs(), time.tv_nsec.unsigned_abs() as u32)
     }
 

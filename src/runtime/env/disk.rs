@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// tmpfs and ramfs, as statfs(2) names them.
-const IN_MEMORY: [u32; 2] = [0x0102_1994, 0x8584_58f6];
+const IN_MEMORY: [i128; 2] = [0x0102_1994, 0x8584_58f6];
 
 /// The properties of a host's file systems. Files themselves are real also in a simulation, since
 /// tasks share them by their paths; work on them runs on [`Offload`](crate::Offload).
@@ -34,7 +34,7 @@ impl FileSystems for OsFileSystems {
     }
 
     fn is_in_memory(&self, dir: &Path) -> bool {
-        rustix::fs::statfs(dir).is_ok_and(|found| IN_MEMORY.contains(&(found.f_type as u32)))
+        rustix::fs::statfs(dir).is_ok_and(|found| IN_MEMORY.contains(&found.f_type.into()))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Every metric's name, in one file. Names follow Prometheus: `orch_`, unit last, `_total` for
 //! counters.
 
+#[cfg(target_os = "linux")]
 mod process;
 
 use std::collections::BTreeSet;
@@ -14,7 +15,7 @@ use prometheus::{
     Opts, Registry, TextEncoder,
 };
 
-use self::process::ProcessCollector;
+#[cfg(target_os = "linux")]
 pub use self::process::open_files;
 
 use crate::limits::API_CALLERS_COUNTED_MAX;
@@ -163,7 +164,8 @@ impl Metrics {
     /// A name is used twice or malformed; tests would find that.
     pub fn new() -> Result<Self, prometheus::Error> {
         let registry = Registry::new();
-        registry.register(Box::new(ProcessCollector::new()?))?;
+        #[cfg(target_os = "linux")]
+        registry.register(Box::new(process::ProcessCollector::new()?))?;
         let gauge = |name: &str, help: &str| -> Result<IntGauge, prometheus::Error> {
             let gauge = IntGauge::new(name, help)?;
             registry.register(Box::new(gauge.clone()))?;
