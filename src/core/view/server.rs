@@ -172,6 +172,9 @@ pub struct RestoreReply {
     pub paused: RestorePauseStatus,
 }
 
+/// Ends the line of `orch version` if the program can't be a server.
+pub const CLIENT_ONLY: &str = "(command line only)";
+
 /// The program of a server.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ProgramReply {
@@ -181,6 +184,9 @@ pub struct ProgramReply {
     pub version: String,
     /// The SHA-256 of the program that the server runs.
     pub sha256: String,
+    /// The architecture of that program, such as `x86_64` or `aarch64`. Releases up to 0.4.0 send none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub architecture: Option<String>,
     /// An identifier that changes with every start of the server.
     pub instance: String,
     /// Whether the server has a leader, and has caught up with it.

@@ -1,6 +1,7 @@
 //! `/v1/servers/self/program`: shows the binary that this server runs, receives a new one, and
 //! restarts with it. `orch server upgrade` decides the order of the servers.
 
+use std::env::consts::ARCH;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -18,7 +19,7 @@ use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 use super::system::READY_TIMEOUT;
-use super::view::server::{ProgramReceived, ProgramReply, StartProgram};
+use super::view::server::{CLIENT_ONLY, ProgramReceived, ProgramReply, StartProgram};
 use crate::control::{Caller, Context, Problem, blocking};
 use crate::env::staged_binaries::{self, CachedSha256, StagedBinaries};
 use crate::http::extract::{
@@ -123,6 +124,7 @@ pub(super) async fn read_program(
         server: context.consensus.me().name.to_string(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         sha256: sha256.map_err(|error| io_problem(Path::new(staged_binaries::RUNNING), &error))?,
+        architecture: Some(ARCH.to_owned()),
         instance: format!("{:016x}", upgrades.instance),
         ready: timeout(READY_TIMEOUT, context.newest()).await.is_ok_and(|read| read.is_ok()),
     }))
@@ -213,12 +215,20 @@ async fn version_of(program: &Path) -> Result<String, String> {
     let child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn();
     let mut child = child.map_err(|error| match error.kind() {
         io::ErrorKind::PermissionDenied => format!("{error}; is the disk mounted with noexec?"),
-        _ => format!("{error}; is it for {}?", std::env::consts::ARCH),
+        _ => format!("{error}; is it for {ARCH}?"),
     })?;
     let mut text = String::new();
     if let Some(out) = child.stdout.take() {
         // What is missing is reported below.
         let _ = timeout(STALL_TIMEOUT, out.take(VERSION_BYTES).read_to_string(&mut text)).await;
+    }
+    if text.contains(CLIENT_ONLY) {
+        return Err("it is the command line alone; use the archive of a release".to_owned());
+    }
+    // A host with an emulator also starts the programs of other architectures.
+    let built_for = text.split_whitespace().nth(2).and_then(|word| word.strip_suffix("-linux"));
+    if let Some(other) = built_for.filter(|architecture| *architecture != ARCH) {
+        return Err(format!("it is for {other}, and this server is {ARCH}"));
     }
     let version = text.strip_prefix("orch ").and_then(|rest| rest.split_whitespace().next());
     version.map(str::to_owned).ok_or_else(|| "it does not print a version of orch".to_owned())

@@ -5427,6 +5427,8 @@ export interface components {
         };
         /** @description The program of a server. */
         ProgramReply: {
+            /** @description The architecture of that program, such as `x86_64` or `aarch64`. Releases up to 0.4.0 send none. */
+            architecture?: string | null;
             /** @description An identifier that changes with every start of the server. */
             instance: string;
             /** @description Whether the server has a leader, and has caught up with it. */

@@ -6,6 +6,7 @@
 //! The CLI drives the upgrade, since a workflow would restart its own engine. A server can't write
 //! where it is installed, so the installed program hands over to the one in the data directory.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
@@ -13,6 +14,7 @@ use reqwest::Method;
 use serde::Serialize;
 use tokio::time::{Instant, timeout_at};
 
+use self::programs::Programs;
 use self::source::LocalProgram;
 use crate::client::{ApiCall, ApiClient};
 use crate::context::Context;
@@ -23,6 +25,7 @@ use crate::output::note;
 use crate::view::Page;
 use crate::view::server::{ProgramReceived, ProgramReply, ServerRow, StartProgram};
 
+mod programs;
 mod source;
 
 const PROGRAM: [&str; 3] = ["servers", "self", "program"];
@@ -34,16 +37,17 @@ const HASH_TIMEOUT: Duration = Duration::from_secs(120);
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   orch server upgrade --from orch-0.5.0-linux-x86_64.tar.gz
+  orch server upgrade --from orch-0.5.0-linux-x86_64.tar.gz --from orch-0.5.0-linux-aarch64.tar.gz
   orch server upgrade --from https://files.example/orch.tar.gz --timeout 5m
 
 Save a snapshot first: see orch help upgrade.")]
 pub(crate) struct UpgradeArgs {
-    /// The new program, or a release's .tar.gz
-    #[arg(long, value_name = "FILE|URL", value_hint = clap::ValueHint::FilePath)]
-    from: String,
-    /// The SHA-256 of that file; required for http://
+    /// The new program, or a release's .tar.gz; once for each architecture of the servers
+    #[arg(long, required = true, value_name = "FILE|URL", value_hint = clap::ValueHint::FilePath)]
+    from: Vec<String>,
+    /// The SHA-256 of that file, once for each --from; required for http://
     #[arg(long, value_name = "SUM", value_parser = source::checksum)]
-    sha256: Option<String>,
+    sha256: Vec<String>,
     /// How long each server may take until it is back as a voter
     #[arg(long, value_name = "TIME", default_value = "2m")]
     timeout: Millis,
@@ -52,7 +56,10 @@ pub(crate) struct UpgradeArgs {
 #[derive(Debug, Serialize)]
 struct UpgradeResult {
     version: String,
+    /// Of the first program.
     sha256: String,
+    /// The SHA-256 of each program, by architecture.
+    programs: BTreeMap<&'static str, String>,
     /// The servers that were restarted, in their order.
     restarted: Vec<String>,
 }
@@ -71,14 +78,9 @@ pub(crate) async fn run(args: UpgradeArgs, context: &Context) -> Outcome {
         ..failure
     };
     let all = members(&context.client).await.map_err(unchanged)?;
-    let program = LocalProgram::get(&args.from, args.sha256.as_deref(), &context.client).await?;
-    let is_old = |member: &UpgradeTarget| member.runs.sha256 != program.sha256;
-    let mut version = all.first().map(|member| member.runs.version.clone()).unwrap_or_default();
-    // All of them first: a host on which it does not run stops the upgrade before it begins.
-    for member in all.iter().filter(|member| is_old(member)) {
-        version = member.send(&program).await.map_err(unchanged)?;
-        note(&format!("{}: received orch {version}", member.runs.server));
-    }
+    let programs = Programs::get(&args.from, &args.sha256, &context.client).await?;
+    let is_old = |member: &UpgradeTarget| !programs.is_run_by(&member.runs);
+    let (version, sent) = send_to_all(&all, &programs).await.map_err(unchanged)?;
     if all.iter().any(is_old) {
         note(
             "warning: once all servers are upgraded, an older orch can't inspect their snapshots, \
@@ -99,16 +101,22 @@ pub(crate) async fn run(args: UpgradeArgs, context: &Context) -> Outcome {
         let name = next.runs.server.clone();
         if restarted.contains(&name) {
             let what = format!("{name} runs its old program again");
-            return Err(stopped(next.with_recovery_hints(Failure::failed(what), &all, &program)));
+            return Err(stopped(next.with_recovery_hints(Failure::failed(what), &all, &programs)));
         }
+        let Some(program) = sent.get(&name) else {
+            let what = format!("{name} has joined or changed its program meanwhile");
+            return Err(stopped(Failure::failed(what).hint("run this command again")));
+        };
         note(&format!("{name}: restarting"));
         let began = Instant::now();
-        let back = next.restart(&program, args.timeout).await;
-        back.map_err(|failure| next.with_recovery_hints(failure, &all, &program))?;
+        let back = next.restart(program, args.timeout).await;
+        back.map_err(|failure| next.with_recovery_hints(failure, &all, &programs))?;
         note(&format!("{name}: back as a voter after {:.1}s", began.elapsed().as_secs_f32()));
         restarted.push(name);
     }
-    let done = UpgradeResult { version, sha256: program.sha256.clone(), restarted };
+    let sha256 = programs.iter().next().map(|first| first.sha256.clone()).unwrap_or_default();
+    let sums = programs.iter().map(|one| (one.architecture.unwrap_or("other"), one.sha256.clone()));
+    let done = UpgradeResult { version, sha256, programs: sums.collect(), restarted };
     context.output.value(&done, || match done.restarted.len() as u64 {
         0 => format!("all servers run this program already (orch {})", done.version),
         number => format!(
@@ -118,6 +126,38 @@ pub(crate) async fn run(args: UpgradeArgs, context: &Context) -> Outcome {
         ),
     })?;
     Ok(Exit::DONE)
+}
+
+/// Sends each server its program, unless it runs that already: a host on which it does not run stops
+/// the upgrade before it begins. Returns their version, and the program that each has received.
+async fn send_to_all<'p>(
+    all: &[UpgradeTarget],
+    programs: &'p Programs,
+) -> Result<(String, BTreeMap<String, &'p LocalProgram>), Failure> {
+    let mut versions = BTreeMap::new();
+    let mut waiting = Vec::new();
+    for member in all {
+        if programs.is_run_by(&member.runs) {
+            versions.insert(member.runs.version.clone(), &member.runs.server);
+        } else {
+            waiting.push((member, programs.candidates(&member.runs)?));
+        }
+    }
+    let mut sent = BTreeMap::new();
+    for (member, candidates) in waiting {
+        let name = &member.runs.server;
+        let (program, version) = member.send_first_that_runs(&candidates).await?;
+        note(&format!("{name}: received orch {version}"));
+        versions.insert(version, name);
+        sent.insert(name.clone(), program);
+    }
+    if versions.len() > 1 {
+        let each = versions.iter().map(|(version, server)| format!("{version} for {server}"));
+        let each = each.collect::<Vec<_>>().join(", ");
+        let failure = Failure::usage(format!("the programs are of different releases: {each}"));
+        return Err(failure.hint("the archives of one release"));
+    }
+    Ok((versions.into_keys().next().unwrap_or_default(), sent))
 }
 
 async fn rows(client: &ApiClient) -> Result<Vec<ServerRow>, Failure> {
@@ -176,6 +216,24 @@ async fn wait_for_members(
 }
 
 impl UpgradeTarget {
+    /// Returns that program with its version, or else why the first one was refused.
+    async fn send_first_that_runs<'p>(
+        &self,
+        candidates: &[&'p LocalProgram],
+    ) -> Result<(&'p LocalProgram, String), Failure> {
+        let mut refusal = None;
+        for program in candidates {
+            match self.send(program).await {
+                Ok(version) => return Ok((program, version)),
+                Err(failure) if failure.exit == Exit::REFUSED => {
+                    refusal = refusal.or(Some(failure))
+                }
+                Err(failure) => return Err(failure),
+            }
+        }
+        Err(refusal.unwrap_or_else(|| Failure::usage("--from is required")))
+    }
+
     /// Returns the program's version.
     async fn send(&self, program: &LocalProgram) -> Result<String, Failure> {
         let call = ApiCall::new(Method::PUT, PROGRAM).file(program.path.clone()).without_key();
@@ -216,17 +274,12 @@ impl UpgradeTarget {
     }
 
     /// Adds the state of the upgrade to this server's failure, and how to continue or roll back.
-    fn with_recovery_hints(
-        &self,
-        failure: Failure,
-        all: &[Self],
-        program: &LocalProgram,
-    ) -> Failure {
+    fn with_recovery_hints(&self, failure: Failure, all: &[Self], programs: &Programs) -> Failure {
         let server = &self.runs.server;
         let names = |is_new: bool| {
             let others =
                 all.iter().map(|member| &member.runs).filter(|runs| runs.server != *server);
-            let found = others.filter(|runs| (runs.sha256 == program.sha256) == is_new);
+            let found = others.filter(|runs| programs.is_run_by(runs) == is_new);
             let names: Vec<&str> = found.map(|runs| runs.server.as_str()).collect();
             if names.is_empty() { "none".to_owned() } else { names.join(", ") }
         };

@@ -20,11 +20,16 @@ use crate::model::access::Digest;
 /// A download fails if no data arrives for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The architectures of releases, with their numbers in the header of a program (ELF).
+pub(super) const ARCHITECTURES: [(&str, u16); 2] = [("x86_64", 62), ("aarch64", 183)];
+
 /// A program on this machine.
 #[derive(Debug)]
 pub(super) struct LocalProgram {
     pub(super) path: PathBuf,
     pub(super) sha256: String,
+    /// One of [`ARCHITECTURES`], or none for another.
+    pub(super) architecture: Option<&'static str>,
     _downloads: TempDir,
 }
 
@@ -63,17 +68,25 @@ impl LocalProgram {
             path = program;
         }
         if !has_magic(&path, b"\x7fELF") {
-            return Err(failed(&"neither a program nor an archive with one").hint(
-                "orch-VERSION-linux-x86_64.tar.gz, or the file orch in it; a .deb is for apt",
+            return Err(failed(&"neither a program nor an archive with one for Linux").hint(
+                "orch-VERSION-linux-ARCHITECTURE.tar.gz, or the file orch in it; a .deb is for apt",
             ));
         }
-        Ok(Self { path, sha256: sum, _downloads: downloads })
+        let architecture = architecture(&path).map_err(|error| failed(&error))?;
+        Ok(Self { path, sha256: sum, architecture, _downloads: downloads })
     }
 }
 
 fn has_magic(path: &Path, magic: &[u8]) -> bool {
     let mut first = vec![0; magic.len()];
     File::open(path).and_then(|mut file| file.read_exact(&mut first)).is_ok() && first == magic
+}
+
+fn architecture(program: &Path) -> io::Result<Option<&'static str>> {
+    let mut header = [0; 20];
+    File::open(program)?.read_exact(&mut header)?;
+    let machine = u16::from_le_bytes([header[18], header[19]]);
+    Ok(ARCHITECTURES.iter().find(|(_, number)| *number == machine).map(|(name, _)| *name))
 }
 
 fn too_large() -> io::Error {
