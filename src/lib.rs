@@ -4,6 +4,8 @@
 //! Each module is a package of its own in a folder beside this file, so that a change only
 //! recompiles what it touches. `README.md` beside this file describes the architecture.
 
+#![cfg(all(feature = "full", target_os = "linux"))]
+
 /// The limits of all packages.
 pub mod limits {
     pub use orch_agent::limits::*;

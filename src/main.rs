@@ -1,14 +1,26 @@
 //! The binary's entry point: passes the command line to `cli`.
 
-use std::path::Path;
+use std::ffi::OsString;
 use std::process::ExitCode;
+
+use orch_cli::{Backends, FullProgram};
 
 /// Servers allocate and free many small objects on several threads. With this allocator, they
 /// answer a sixth more requests than with the C library's (`orch bench zk`), and use less memory.
+#[cfg(all(feature = "full", target_os = "linux"))]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+/// The command line alone.
+#[cfg(not(all(feature = "full", target_os = "linux")))]
 fn main() -> ExitCode {
+    run_command(&Vec::from_iter(std::env::args_os()), None)
+}
+
+#[cfg(all(feature = "full", target_os = "linux"))]
+fn main() -> ExitCode {
+    use std::path::Path;
+
     let words: Vec<_> = std::env::args_os().collect();
     // Checked first, because every process task has its own shim, which should stay small.
     if let [_, command, dir] = &words[..]
@@ -52,14 +64,21 @@ fn main() -> ExitCode {
         return ExitCode::from(u8::from(orch::network::proxy::run_watchdog().is_err()));
     }
     orch::network::proxy::inherit_sockets();
-    let backends = orch::cli::Backends {
+    let full = FullProgram {
         parts: &orch::node::Parts,
         bench: orch::bench::run,
-        inspect_snapshot: orch::backup::inspect_file,
-        verify_snapshot: orch::backup::verify_file,
         salvage_snapshot: orch::node::salvage_snapshot,
         recover_server: orch::node::recover_server,
         trees: &orch::zkserver::import::LocalTrees,
     };
-    orch::cli::main(&words, &backends)
+    run_command(&words, Some(full))
+}
+
+fn run_command(words: &[OsString], full: Option<FullProgram>) -> ExitCode {
+    let backends = Backends {
+        inspect_snapshot: orch_backup::inspect_file,
+        verify_snapshot: orch_backup::verify_file,
+        full,
+    };
+    orch_cli::main(words, &backends)
 }

@@ -1,12 +1,12 @@
 //! `orch bench`: runs a benchmark of the package `bench`, and prints its results.
 
-use super::backends::Backends;
+use super::backends::FullProgram;
 use super::context::Context;
 use super::failure::{Exit, Failure, Outcome};
 use super::output::{Cell, note};
 use crate::config::{BenchArgs, BenchContext, BenchFailure, BenchOutput};
 
-pub(super) fn run(args: BenchArgs, context: &Context, backends: &Backends) -> Outcome {
+pub(super) fn run(args: BenchArgs, full: &FullProgram, context: &Context) -> Outcome {
     let output = &context.output;
     let bench = BenchContext {
         servers: context.client.for_bench(),
@@ -17,7 +17,7 @@ pub(super) fn run(args: BenchArgs, context: &Context, backends: &Backends) -> Ou
             output.table(headers, rows.into_iter().map(cells))
         },
     };
-    match (backends.bench)(args, &bench) {
+    match (full.bench)(args, &bench) {
         Ok(BenchOutput { text: None, .. }) if output.is_text() => note("no measurements"),
         Ok(BenchOutput { value, text }) => output.value(&value, || text.unwrap_or_default())?,
         Err(BenchFailure::Usage(message)) => return Err(Failure::usage(message)),

@@ -238,7 +238,9 @@ pub fn main(args: &[OsString], backends: &Backends) -> ExitCode {
     if completion::try_complete(args) {
         return ExitCode::SUCCESS;
     }
-    if let Err(failure) = start::exec_upgraded(args, backends.parts) {
+    if let Some(full) = &backends.full
+        && let Err(failure) = start::exec_upgraded(args, full.parts)
+    {
         return ExitCode::from(output::failure(&failure).0);
     }
     let command = command();
@@ -295,22 +297,31 @@ fn dispatch(cli: Cli, backends: &Backends) -> Outcome {
         let failure = Failure::usage("only orch graph can print the format dot");
         return Err(failure.hint("-o json"));
     }
+    let parts = |command| backends.full(command).map(|full| full.parts);
     match command {
-        Command::Agent(flags) => start::agent(&flags, backends.parts),
-        Command::Dev(flags) => dev::dev(&flags, backends.parts),
-        Command::Config(args) => settings::config(args, &globals, backends.parts),
-        Command::Setup(args) => in_runtime(setup::run(args, &globals, backends.parts)),
-        Command::Server(args) if args.verb.is_none() => start::server(&args.start, backends.parts),
-        Command::Proxy(args) if args.verb.is_none() => start::proxy(&args.start, backends.parts),
+        Command::Agent(flags) => start::agent(&flags, parts("orch agent")?),
+        Command::Dev(flags) => dev::dev(&flags, parts("orch dev")?),
+        Command::Config(args) => settings::config(args, &globals, parts("orch config")?),
+        Command::Setup(args) => in_runtime(setup::run(args, &globals, parts("orch setup")?)),
+        Command::Server(args) if args.verb.is_none() => {
+            start::server(&args.start, parts("starting a server")?)
+        }
+        Command::Proxy(args) if args.verb.is_none() => {
+            start::proxy(&args.start, parts("starting a proxy")?)
+        }
         Command::Completion(args) => completion::print(&args),
-        Command::Bench(args) => bench::run(args, &Context::new(&globals)?, backends),
-        Command::Version => version::print(&Context::offline(&globals)?),
+        Command::Bench(args) => {
+            bench::run(args, backends.full("orch bench")?, &Context::new(&globals)?)
+        }
+        Command::Version => version::print(&Context::offline(&globals)?, backends.full.is_none()),
         Command::Help(args) => help::run(&args, self::command(), &Context::offline(&globals)?),
         Command::Context(args) => in_runtime(contexts::run(args, &globals)),
         Command::Ca(args) if args.is_offline() => {
             in_runtime(authority::run(args, &Context::offline(&globals)?))
         }
         Command::Backup(args) if args.is_offline() => {
+            // The program starts itself to read the repository.
+            backends.full("reading a backup with --from")?;
             in_runtime(backup::run(args, &Context::offline(&globals)?))
         }
         Command::Server(args) if args.is_offline() => {
@@ -407,8 +418,8 @@ async fn run_client_command(command: Command, context: Context, backends: &Backe
         Command::Can(args) => permission::can(args, &context).await,
         Command::Ca(args) => authority::run(args, &context).await,
         Command::Certificate(args) => certificate::run(args, &context).await,
-        Command::Migrate(args) => migrate::run(args, &context, backends.trees).await,
-        Command::Zk(args) => zk::run(*args, &context, backends.trees).await,
+        Command::Migrate(args) => migrate::run(args, &context, backends.trees()).await,
+        Command::Zk(args) => zk::run(*args, &context, backends.trees()).await,
         Command::Agent(_)
         | Command::Dev(_)
         | Command::Config(_)

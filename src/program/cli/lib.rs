@@ -41,6 +41,6 @@ mod target;
 mod verbs;
 mod version;
 
-pub use backends::Backends;
+pub use backends::{Backends, FullProgram};
 pub use command::{Cli, command, main};
 pub use jobs::image::archive as image_archive;

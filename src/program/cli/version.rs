@@ -4,6 +4,7 @@ use serde::Serialize;
 
 use super::context::Context;
 use super::failure::{Exit, Outcome};
+use crate::view::server::CLIENT_ONLY;
 
 /// The version in JSON output.
 #[derive(Debug, Serialize)]
@@ -11,11 +12,16 @@ struct Version {
     version: &'static str,
     /// Operating system and architecture, for example `x86_64-linux`.
     platform: String,
+    /// Whether this program is the command line alone.
+    client_only: bool,
 }
 
-pub(super) fn print(context: &Context) -> Outcome {
+pub(super) fn print(context: &Context, client_only: bool) -> Outcome {
     let platform = format!("{}-{}", std::env::consts::ARCH, std::env::consts::OS);
-    let version = Version { version: env!("CARGO_PKG_VERSION"), platform };
-    context.output.value(&version, || format!("orch {} {}", version.version, version.platform))?;
+    let version = Version { version: env!("CARGO_PKG_VERSION"), platform, client_only };
+    let mark = if client_only { format!(" {CLIENT_ONLY}") } else { String::new() };
+    context
+        .output
+        .value(&version, || format!("orch {} {}{mark}", version.version, version.platform))?;
     Ok(Exit::DONE)
 }

@@ -162,11 +162,7 @@ pub(crate) fn cluster(globals: &Globals, cacert: Option<PathBuf>) -> Result<Save
     Ok(SavedContext { addresses: addresses.join(","), authority, token: None, project: None })
 }
 
-async fn add(
-    args: AddArgs,
-    path: &Path,
-    globals: &Globals,
-) -> Result<(), Failure> {
+async fn add(args: AddArgs, path: &Path, globals: &Globals) -> Result<(), Failure> {
     let cluster = cluster(globals, args.cacert)?;
     let token = match &args.token_file {
         Some(from) => Some(token(from)?),

@@ -156,7 +156,8 @@ async fn token(args: &LoginArgs, context: &Context) -> Result<LoginFinished, Fai
     let LoginBegun { url, ticket } = context.client.json(call.hint(hint)).await?;
     note(&format!("Log in with a browser at\n\n  {url}\n"));
     if !args.no_browser && url.starts_with("http") {
-        let mut open = std::process::Command::new("xdg-open");
+        let opener = if cfg!(target_os = "macos") { "open" } else { "xdg-open" };
+        let mut open = std::process::Command::new(opener);
         // Without a desktop, the address above has to do.
         let _ =
             open.arg(&url).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();

@@ -103,6 +103,7 @@ struct RecoveryOutput {
 }
 
 pub(crate) async fn run(args: &RecoverArgs, context: &Context, backends: &Backends) -> Outcome {
+    let full = backends.full("orch server recover")?;
     let flags = args.server_flags()?;
     if let Some(file) = &args.save {
         return salvage::save(&flags, file, context, backends);
@@ -113,7 +114,7 @@ pub(crate) async fn run(args: &RecoverArgs, context: &Context, backends: &Backen
         args.accept_missing,
         args.accept_old_servers,
     );
-    let report = (backends.recover_server)(settings).await;
+    let report = (full.recover_server)(settings).await;
     let report =
         report.map_err(|error| Failure::failed(error.to_string()).hint("orch help backup"))?;
     report.contents.damage.iter().for_each(|damage| warn(damage));

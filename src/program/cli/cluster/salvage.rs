@@ -46,7 +46,8 @@ pub(super) fn save(
     // Only its owner can read it, and it is removed unless it gets its final name.
     let mut partial = NamedTempFile::new_in(parent).map_err(cannot_write)?;
 
-    let salvaged = (backends.salvage_snapshot)(&flags.data_dir, parent);
+    let salvaged =
+        (backends.full("orch server recover")?.salvage_snapshot)(&flags.data_dir, parent);
     let SalvagedSnapshot { bytes: contents, report } =
         salvaged.map_err(|error| Failure::failed(error.to_string()))?;
     report.damage.iter().for_each(|damage| warn(damage));

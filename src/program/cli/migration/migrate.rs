@@ -42,7 +42,7 @@ enum MigrateSource {
 pub(crate) async fn run(
     args: MigrateArgs,
     context: &Context,
-    trees: &'static dyn TreeBuilder,
+    trees: Option<&'static dyn TreeBuilder>,
 ) -> Outcome {
     match args.from {
         MigrateSource::Cron(args) => cron::run(args, context).await,

@@ -13,6 +13,7 @@ use super::stored::{adopted_tasks, read_file};
 use super::submission::{
     ExistingJob, TranslatedJob, check_existing, check_routes, is_older_server, submit_job,
 };
+use crate::backends::needs_linux;
 use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
@@ -130,7 +131,7 @@ impl MarathonArgs {
 pub(super) async fn run(
     args: MarathonArgs,
     context: &Context,
-    trees: &'static dyn TreeBuilder,
+    trees: Option<&'static dyn TreeBuilder>,
 ) -> Outcome {
     let storage =
         read(&args.source, args.log_dir.as_deref(), &args.zk_path, context, trees).await?;
@@ -201,7 +202,7 @@ pub(super) async fn read(
     log_dir: Option<&Path>,
     zk_path: &str,
     context: &Context,
-    trees: &'static dyn TreeBuilder,
+    trees: Option<&'static dyn TreeBuilder>,
 ) -> Result<MarathonState, Failure> {
     let storage = if source.starts_with("http://") || source.starts_with("https://") {
         let url: Url = source
@@ -217,6 +218,7 @@ pub(super) async fn read(
              (DELETE /v2/leader?backup=file:///…)",
         ));
     } else if Path::new(source).is_dir() {
+        let trees = trees.ok_or_else(|| needs_linux("reading ZooKeeper's data directory"))?;
         from_directory(Path::new(source), log_dir, zk_path, trees).await
     } else {
         from_file(Path::new(source)).await

@@ -57,7 +57,7 @@ pub(super) struct SurveyArgs {
 pub(super) async fn run(
     args: SurveyArgs,
     context: &Context,
-    trees: &'static dyn TreeBuilder,
+    trees: Option<&'static dyn TreeBuilder>,
 ) -> Outcome {
     let http = context.client.external_http()?;
     let mut master = site::read_master(&http, &args.master)

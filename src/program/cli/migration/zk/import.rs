@@ -8,6 +8,7 @@ use serde::Serialize;
 use super::ensemble::CopyOptions;
 use super::import_client::ImportClient;
 use super::{ensemble, files, node_path, observe, wait};
+use crate::backends::needs_linux;
 use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::format::{bytes, count};
@@ -180,7 +181,7 @@ struct ImportReport<'r> {
 pub(super) async fn run(
     args: ImportArgs,
     context: &Context,
-    trees: &'static dyn TreeBuilder,
+    trees: Option<&'static dyn TreeBuilder>,
 ) -> Outcome {
     let began = tokio::time::Instant::now();
     let feed = ImportClient::new(&args.name, context);
@@ -195,15 +196,17 @@ pub(super) async fn run(
         ImportSource::Ensemble(from) => below(&from.chroot, &args.only),
         _ => args.only.clone(),
     };
+    let trees = || trees.ok_or_else(|| needs_linux("an import from a running ensemble"));
     let mut copy = match &args.source {
         ImportSource::Directory(path) => {
             files::copy(path, args.log_dir.as_deref(), args.again, &feed).await?
         }
         ImportSource::Ensemble(from) => {
             let ways = CopyOptions { auth: &args.auth, as_client: args.as_client, top: &only };
-            ensemble::copy(from, ways, args.again, &feed, trees).await?
+            ensemble::copy(from, ways, args.again, &feed, trees()?).await?
         }
         ImportSource::Observer(quorum) => {
+            let trees = trees()?;
             let from = LiveSource { quorum: quorum.clone(), clients: None };
             // A wrong address fails before any server is contacted.
             wait::join(&from, ids::PROBING, None).await.map_err(|error| {

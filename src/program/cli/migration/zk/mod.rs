@@ -77,7 +77,7 @@ enum ZkVerb {
 pub(crate) async fn run(
     args: ZkArgs,
     context: &Context,
-    trees: &'static dyn TreeBuilder,
+    trees: Option<&'static dyn TreeBuilder>,
 ) -> Outcome {
     match args.verb {
         ZkVerb::Ls(args) => nodes::list(args, context).await,

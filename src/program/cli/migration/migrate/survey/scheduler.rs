@@ -62,7 +62,7 @@ pub(super) async fn take_all(
     kind: SchedulerKind,
     sources: &[String],
     context: &Context,
-    trees: &'static dyn TreeBuilder,
+    trees: Option<&'static dyn TreeBuilder>,
 ) -> Vec<Scheduler> {
     let is_of_kind = |one: &mut MesosFramework| one.name.to_lowercase().contains(kind.as_str());
     let mut frameworks: Vec<_> = master.frameworks.extract_if(.., is_of_kind).collect();
@@ -103,7 +103,7 @@ async fn read(
     kind: SchedulerKind,
     source: &str,
     context: &Context,
-    trees: &'static dyn TreeBuilder,
+    trees: Option<&'static dyn TreeBuilder>,
 ) -> Result<SchedulerSource, Failure> {
     let paths: &[&str] = match kind {
         SchedulerKind::Chronos => &["v1/scheduler/jobs", "scheduler/jobs"],
