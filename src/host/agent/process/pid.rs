@@ -22,7 +22,9 @@ pub(super) struct ProcessIdentity {
 impl ProcessIdentity {
     /// The process that has this PID now.
     pub(super) fn of(pid: i32) -> Option<Self> {
-        Some(Self { pid, start: stat(pid)?.starttime, boot: boot_id() })
+        // From its first thread: under qemu, a process reads an imitation of its own `stat`.
+        let stat = Stat::from_file(format!("/proc/{pid}/task/{pid}/stat")).ok()?;
+        Some(Self { pid, start: stat.starttime, boot: boot_id() })
     }
 
     /// Its PID, if it still exists and is not a zombie.
