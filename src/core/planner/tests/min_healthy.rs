@@ -87,7 +87,8 @@ fn a_restart_between_two_ready_reports_begins_min_healthy_again() {
 #[test]
 fn a_replica_whose_agent_is_silent_neither_replaces_another_nor_ends_a_deployment() {
     for order in [UpdateOrder::StartFirst, UpdateOrder::StopFirst] {
-        let mut cluster = updating(5, 1, UpdatePolicy { order: Some(order), ..UpdatePolicy::default() });
+        let mut cluster =
+            updating(5, 1, UpdatePolicy { order: Some(order), ..UpdatePolicy::default() });
         cluster.settle();
         let running = cluster.running("web");
         let count = running.len();

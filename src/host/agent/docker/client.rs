@@ -243,6 +243,11 @@ impl Client {
         upgraded.map(TokioIo::new).map_err(|error| unavailable(&error))
     }
 
+    /// A client with another version of the API.
+    pub(super) fn at_version(&self, version: &str) -> Self {
+        Self { version: format!("/v{version}"), ..self.clone() }
+    }
+
     pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, RuntimeError> {
         let answer = self.send(Request::builder(), path, String::new()).await?;
         serde_json::from_slice(&body(answer).await?).map_err(|error| unreadable(&error))

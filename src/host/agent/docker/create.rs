@@ -80,6 +80,7 @@ pub(super) async fn start(
     let with_volumes = order.volumes_of == VolumeScope::Container;
     let kept = config.write(order).await?;
     let (mut joined, turn) = networks.prepare(engine, order, member).await?;
+    podman::isolate_networks(engine, order, allowed).await?;
     options::move_device_sysctls(engine, body.host_config.get_or_insert_default(), &mut joined);
     let mut joined = joined.into_iter();
     if let Some((network, settings)) = joined.next() {

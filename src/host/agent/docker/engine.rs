@@ -138,12 +138,10 @@ impl Docker {
         let engine = &self.engine;
         let allowed = &self.settings.allowed;
         let member = self.cluster_member(order).await?;
-        if !order.spec.options.networks.is_empty() {
-            podman::isolate_networks(engine, allowed).await?;
-        }
         if let Some(handle) = reuse
             && create::has_same_paths(engine, handle, order, allowed).await?
         {
+            podman::isolate_networks(engine, order, allowed).await?;
             if let Some(member) = &member {
                 member.configure_bridge().await?;
             }

@@ -12,6 +12,7 @@ use super::client::Client as Engine;
 use super::engine::LABEL_CLUSTER;
 use super::messages::is_missing_init;
 use super::options::HostAccess;
+use crate::agent::launch_spec::LaunchSpec;
 use crate::agent::runtime::RuntimeError;
 use crate::model::engine::EngineFeature;
 
@@ -120,12 +121,14 @@ fn is_supported(engine: &Engine) -> bool {
 /// The rules can't be set, in a cluster whose projects are kept apart.
 pub(super) async fn isolate_networks(
     engine: &Engine,
+    order: &LaunchSpec,
     allowed: &HostAccess,
 ) -> Result<(), RuntimeError> {
-    if !is_supported(engine) {
+    if !is_supported(engine) || order.spec.options.networks.is_empty() {
         return Ok(());
     }
-    let networks: Vec<Value> = engine.get("/libpod/networks/json").await?;
+    // Only this list names the bridges, and only for Podman's own versions of the API.
+    let networks: Vec<Value> = engine.at_version("5.0.0").get("/libpod/networks/json").await?;
     let rules = isolation_rules(&networks);
     let problem = match Command::new("nft").arg(rules).kill_on_drop(true).output().await {
         Ok(done) if done.status.success() => return Ok(()),
@@ -146,7 +149,8 @@ pub(super) async fn isolate_networks(
 /// The commands for `nft`. A bridge has another name if an older agent or `driver_opts` chose it.
 fn isolation_rules(networks: &[Value]) -> String {
     let own = networks.iter().filter(|network| network["labels"][LABEL_CLUSTER].is_string());
-    let is_plain = |name: &&str| name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
+    let is_plain =
+        |name: &&str| name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
     let named = own.filter_map(|network| network["network_interface"].as_str()).filter(is_plain);
     let others = named.filter(|name| !name.starts_with(BRIDGE_PREFIX)).map(str::to_owned);
     let mut rules = "add table inet orch_podman; \
