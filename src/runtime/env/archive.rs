@@ -78,7 +78,7 @@ fn refused(path: &Path, why: impl Into<String>) -> ArchiveError {
 /// Skips sockets, pipes and devices. Doesn't follow symbolic links.
 ///
 /// # Errors
-/// A file is unreadable, or writing failed.
+/// A file is unreadable or shrinks meanwhile, or writing failed.
 pub fn pack(path: &Path, name: &Path, to: impl Write) -> Result<(), ArchiveError> {
     let broken = Rc::new(Cell::new(false));
     let mut builder = Builder::new(AbortableWriter { to, broken: broken.clone() });
@@ -214,10 +214,17 @@ fn append(
             let file = open_file_at(parent, path).map_err(unreadable)?;
             let data = file.metadata().map_err(unreadable)?;
             header.set_metadata(&data);
-            // The header states this length, so a file that grows or shrinks meanwhile is cut or
-            // padded.
-            let exactly = ExactReader { file, left: data.len() };
-            builder.append_data(&mut header, name, exactly).map_err(ArchiveError::Sink)?;
+            if data.len() == 0 && is_generated(&file) {
+                let why = "its size is unknown, as in /proc; read it with cat";
+                return Err(refused(&found.path, why));
+            }
+            // The header states this length, so a file that grows meanwhile is cut.
+            let mut exactly = ExactReader { from: file.take(data.len()), failure: None };
+            let appended = builder.append_data(&mut header, name, &mut exactly);
+            if let Some(failure) = exactly.failure {
+                return Err(unreadable(failure));
+            }
+            appended.map_err(ArchiveError::Sink)?;
         }
         FileType::Socket | FileType::Fifo | FileType::BlockDevice | FileType::CharacterDevice => {}
         FileType::Unknown => return Err(refused(&found.path, "unknown file type")),
@@ -244,25 +251,29 @@ pub fn open_file(path: &Path) -> io::Result<File> {
     open_file_at(CWD, path)
 }
 
-/// Reads exactly `left` bytes of a file; missing ones are zeros.
-struct ExactReader {
-    file: File,
-    left: u64,
+/// Whether a file has contents although its size is 0.
+fn is_generated(mut file: &File) -> bool {
+    matches!(file.read(&mut [0]), Ok(1)) && file.metadata().is_ok_and(|data| data.len() == 0)
 }
 
-impl Read for ExactReader {
+/// Reads a file up to its limit, and fails if it ends before.
+struct ExactReader<R> {
+    from: io::Take<R>,
+    /// Kept here, because the builder does not tell errors of reading from those of writing.
+    failure: Option<io::Error>,
+}
+
+impl<R: Read> Read for ExactReader<R> {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
-        let max_len = usize::try_from(self.left).unwrap_or(usize::MAX).min(bytes.len());
-        let Some(window) = bytes.get_mut(..max_len).filter(|window| !window.is_empty()) else {
-            return Ok(0);
+        let failure = match self.from.read(bytes) {
+            Ok(0) if self.from.limit() > 0 && !bytes.is_empty() => {
+                io::Error::other("the file was cut off while it was read")
+            }
+            Err(error) if error.kind() != io::ErrorKind::Interrupted => error,
+            read => return read,
         };
-        let mut read = self.file.read(window)?;
-        if read == 0 {
-            window.fill(0);
-            read = max_len;
-        }
-        self.left -= read as u64;
-        Ok(read)
+        self.failure = Some(io::Error::new(failure.kind(), failure.to_string()));
+        Err(failure)
     }
 }
 
@@ -308,7 +319,7 @@ impl TopLevel {
 ///
 /// # Errors
 /// The stream is malformed, an entry is refused, or writing failed. Entries extracted before
-/// remain.
+/// remain, and a file is only replaced by a complete one.
 pub fn unpack(from: impl Read, into: &Path, top: &TopLevel) -> Result<(), ArchiveError> {
     let mut archive = Archive::new(from);
     for entry in archive.entries().map_err(ArchiveError::Stream)? {
@@ -335,8 +346,9 @@ fn unpack_entry(
     match kind {
         EntryType::Directory => directory(&target, permissions(entry))?,
         EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
-            let modified = entry.header().mtime().ok();
-            file(&target, (permissions(entry), modified), entry)?;
+            let attributes = (permissions(entry), entry.header().mtime().ok());
+            let size = entry.size();
+            file(&target, attributes, &mut ExactReader { from: entry.take(size), failure: None })?;
         }
         EntryType::Symlink => {
             let to = link_name(entry, &name)?;
@@ -414,15 +426,22 @@ fn directory(target: &Path, permissions: Permissions) -> Result<(), ArchiveError
     fs::set_permissions(target, Permissions::from_mode(mode)).map_err(at(target))
 }
 
-/// Writes a file with its permissions, and its time in seconds since 1970.
+/// Writes a file with its permissions, and its time in seconds since 1970. It has another name
+/// until it is complete.
 #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
 fn file(
     target: &Path,
     (permissions, modified): (Permissions, Option<u64>),
     entry: &mut impl Read,
 ) -> Result<(), ArchiveError> {
-    remove_existing(target)?;
-    let mut file = File::options().write(true).create_new(true).open(target).map_err(at(target))?;
+    if target.symlink_metadata().is_ok_and(|found| found.is_dir()) {
+        return Err(refused(target, "a directory with that name exists"));
+    }
+    let directory = target.parent().unwrap_or(Path::new("."));
+    let partial =
+        tempfile::Builder::new().prefix(".orch-").suffix(".partial").tempfile_in(directory);
+    let mut partial = partial.map_err(at(target))?;
+    let file = partial.as_file_mut();
     let mut piece = vec![0; 64 << 10];
     loop {
         let read = match entry.read(&mut piece) {
@@ -438,7 +457,8 @@ fn file(
         // Some file systems don't store modification times.
         let _ = file.set_modified(modified);
     }
-    file.set_permissions(permissions).map_err(at(target))
+    file.set_permissions(permissions).map_err(at(target))?;
+    partial.persist(target).map(drop).map_err(|failed| at(target)(failed.error))
 }
 
 fn link_name(entry: &Entry<'_, impl Read>, name: &Path) -> Result<PathBuf, ArchiveError> {
@@ -595,6 +615,37 @@ mod tests {
         let into = tempfile::tempdir().unwrap();
         let cut = unpack(&bytes[..bytes.len() / 2], into.path(), &TopLevel::Keep).unwrap_err();
         assert!(matches!(cut, ArchiveError::Stream(_)), "{cut}");
+    }
+
+    #[test]
+    fn a_file_that_is_cut_off_does_not_replace_another() {
+        let into = tempfile::tempdir().unwrap();
+        fs::write(into.path().join("a"), "old").unwrap();
+        let bytes = entry(EntryType::Regular, "a", "", "the new contents");
+        unpack(&bytes[..520], into.path(), &TopLevel::Keep).unwrap_err();
+        assert_eq!(fs::read_to_string(into.path().join("a")).unwrap(), "old");
+        assert_eq!(fs::read_dir(into.path()).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn a_file_that_is_not_as_long_as_it_says_is_an_error() {
+        /// Empties a file once its header comes.
+        struct Truncate(File);
+        impl Write for Truncate {
+            fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+                self.0.set_len(0).map(|()| bytes.len())
+            }
+            fn flush(&mut self) -> io::Result<()> {
+                Ok(())
+            }
+        }
+        let dir = tree();
+        let path = dir.path().join("tree/a");
+        let truncate = Truncate(File::options().write(true).open(&path).unwrap());
+        let error = pack(&path, Path::new("a"), truncate).unwrap_err().to_string();
+        assert!(error.contains("tree/a: the file was cut off"), "{error}");
+        pack(&path, Path::new("a"), io::sink()).unwrap();
+        pack(Path::new("/proc/self/status"), Path::new("a"), io::sink()).unwrap_err();
     }
 
     #[test]
