@@ -32,6 +32,7 @@ mod failure;
 mod follow;
 mod help;
 mod jobs;
+mod local_file;
 mod migration;
 mod observe;
 mod output;

@@ -110,6 +110,24 @@ fn files_come_and_go_as_they_are() {
         let nonsense =
             orch_with(&[("ORCH_ADDR", &address)], &["cp", "-", &there("d/e")], &[b'x'; 2048]);
         assert_ne!(nonsense.code, 0, "{nonsense}");
+
+        // Nothing counts as copied that was not.
+        for end in [0, 1024] {
+            let input = &tar.stdout[..end];
+            let cut = orch_with(&[("ORCH_ADDR", &address)], &["cp", "-", &there("d/e")], input);
+            cut.code(1).says(&["empty or cut off"]);
+        }
+        cp("/dev/stdin", &there("d/a")).code(2).says(&["orch exec -i"]);
+        cp(&path("d/link"), &there("d/e")).ok().says(&["the link is copied"]);
+        cp(&there("d/link"), &path("flat")).ok().says(&["the link is copied"]);
+        cluster.orch(&["exec", "box.0", "--", "mkfifo", &format!("{base}d/pipe")]).ok();
+        cp(&there("d/pipe"), &path("")).code(2).says(&["a pipe"]);
+        std::os::unix::net::UnixListener::bind(path("socket")).unwrap();
+        cp(&path("socket"), &there("d")).code(2);
+        cp(&there("d/a"), &path("socket")).code(2);
+        for file in ["-", &path("socket")] {
+            cluster.orch(&["snapshot", "save", file]).code(2).says(&["not a regular file"]);
+        }
     }
 }
 

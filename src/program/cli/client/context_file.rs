@@ -113,6 +113,8 @@ impl ContextFile {
             ))
             .hint("orch context rm"));
         }
-        replace(path, &bytes).map_err(|error| wrong(error.to_string()))
+        // The file may be a link, for example into a repository of dotfiles.
+        let target = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
+        replace(&target, &bytes).map_err(|error| wrong(error.to_string()))
     }
 }

@@ -2,7 +2,6 @@
 
 use std::fs::File;
 use std::io::{IsTerminal, Write};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
@@ -21,6 +20,7 @@ use crate::context::Context;
 use crate::env::disk::sync_directory;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::fault::{self, Point};
+use crate::local_file::{interruptible, is_special};
 use crate::model::name::ProjectName;
 use crate::output::format::{age, bytes, count, or_dash};
 use crate::output::{note, warn};
@@ -140,7 +140,7 @@ enum SnapshotVerb {
 pub(crate) async fn run(args: SnapshotArgs, context: &Context, backends: &Backends) -> Outcome {
     match args.verb {
         SnapshotVerb::Save { file, project } => {
-            let verified = save(&file, project, context, backends).await?;
+            let verified = interruptible(save(&file, project, context, backends)).await?;
             let (size, checksum) = match &verified {
                 VerifiedSnapshot::Known(summary) => (summary.bytes, &summary.checksum),
                 VerifiedSnapshot::Newer { bytes, checksum } => {
@@ -218,59 +218,33 @@ async fn save(
     context: &Context,
     backends: &Backends,
 ) -> Result<VerifiedSnapshot, Failure> {
+    if file == Path::new("-") || is_special(file) {
+        let what = format!("{} is not a regular file", file.display());
+        return Err(Failure::usage(what).hint("name a file: a snapshot is read again to verify it"));
+    }
     let query =
         SaveSnapshot { project: project.map(String::from), consistency: context.consistency };
     let call = ApiCall::get(["snapshot"]).query(&query).streaming("application/octet-stream");
-    let mut name = file.as_os_str().to_owned();
-    name.push(".partial");
-    let partial = PathBuf::from(name);
-    let outcome = match context.client.send(call).await {
-        Ok(response) => receive(response, &partial).await,
-        Err(failure) => return Err(failure),
-    };
-    let summary =
-        outcome.and_then(|()| read(&partial, backends.verify_snapshot)).and_then(|summary| {
-            rename(&partial, file).map_err(|error| write_failure(file, &error))?;
-            Ok(summary)
-        });
-    if summary.is_err() {
-        // An incomplete snapshot is useless.
-        let _ = std::fs::remove_file(&partial);
-    }
-    summary
-}
-
-/// Renames the file and syncs the directory, so that the name survives a power failure.
-fn rename(partial: &Path, file: &Path) -> std::io::Result<()> {
-    std::fs::rename(partial, file)?;
-    fault::point(Point::SaveRenamed);
+    let mut stream = byte_stream(context.client.send(call).await?);
+    let failed = |error| Failure::failed(format!("can't write {}: {error}", file.display()));
     let directory = file.parent().filter(|parent| !parent.as_os_str().is_empty());
-    sync_directory(directory.unwrap_or(Path::new(".")))
-}
-
-fn write_failure(file: &Path, error: &std::io::Error) -> Failure {
-    Failure::failed(format!("can't write {}: {error}", file.display()))
-}
-
-/// Creates a file that only its owner can read: a snapshot contains passwords.
-fn create_private(partial: &Path) -> std::io::Result<File> {
-    match std::fs::remove_file(partial) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error),
-        _ => File::options().write(true).create_new(true).mode(0o600).open(partial),
-    }
-}
-
-async fn receive(response: reqwest::Response, partial: &Path) -> Result<(), Failure> {
-    let mut out = create_private(partial).map_err(|error| write_failure(partial, &error))?;
+    let directory = directory.unwrap_or(Path::new("."));
+    // Only its owner can read such a file, and a snapshot contains passwords.
+    let partial =
+        tempfile::Builder::new().prefix("snapshot-").suffix(".partial").tempfile_in(directory);
+    let mut partial = partial.map_err(failed)?;
     fault::point(Point::SaveCreated);
-    let mut stream = byte_stream(response);
     while let Some(chunk) = stream.next().await {
-        out.write_all(&chunk?).map_err(|error| write_failure(partial, &error))?;
+        partial.write_all(&chunk?).map_err(failed)?;
     }
     fault::point(Point::SaveWritten);
-    out.sync_all().map_err(|error| write_failure(partial, &error))?;
+    partial.as_file().sync_all().map_err(failed)?;
     fault::point(Point::SaveSynced);
-    Ok(())
+    let summary = read(partial.path(), backends.verify_snapshot)?;
+    partial.persist(file).map_err(|persist| failed(persist.error))?;
+    fault::point(Point::SaveRenamed);
+    sync_directory(directory).map_err(failed)?;
+    Ok(summary)
 }
 
 async fn restore(

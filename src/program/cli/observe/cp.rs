@@ -17,10 +17,11 @@ use crate::client::{ApiCall, byte_stream};
 use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::limits::{SESSION_CHUNK_BYTES, SESSION_QUEUE_MAX};
+use crate::local_file::{interruptible, is_special};
 use crate::model::name::TaskName;
-use crate::output::print_bytes;
+use crate::output::{print_bytes, warn};
 use crate::target::{ProjectFlag, ReplicaRef};
-use crate::view::files::FileStatus;
+use crate::view::files::{FileKind, FileStatus};
 use crate::view::query::{ReadFiles, WriteFiles};
 
 const TAR: &str = "application/x-tar";
@@ -34,7 +35,8 @@ const TAR: &str = "application/x-tar";
   orch cp web.0:/var/log - | tar tv         a tar stream to standard output
   tar c site | orch cp - web.0:/srv         a tar stream from standard input
 For tasks without a container, paths are relative to the task's directory. If a local file name
-contains a colon, start it with ./, for example ./a:b.")]
+contains a colon, start it with ./, for example ./a:b. Symbolic links are copied as links;
+pipes, sockets and devices in a directory are left out.")]
 pub(crate) struct CpArgs {
     /// Source: a local path, JOB.N:PATH, or - for a tar stream
     #[arg(value_name = "SRC")]
@@ -148,6 +150,17 @@ impl RemoteFiles {
         // The contents of a directory arrive below its name, which `destination` drops.
         let asked = if is_contents(path) { &path[..path.len() - 1] } else { path };
         let asked = if asked.is_empty() { "./" } else { asked };
+        // The download reports its own errors.
+        if let Ok(Some(found)) = self.stat(asked, context).await {
+            let source = format!("{}:{path}", self.name);
+            if found.kind == FileKind::Special {
+                let failure = Failure::usage(format!("{source} is a pipe, a socket or a device"));
+                return Err(failure.hint(format!("orch exec {} -- cat {path}", self.name)));
+            }
+            if found.kind == FileKind::Link && !asked.ends_with('/') {
+                warn_of_link(&source, &found.link_target);
+            }
+        }
         let query = ReadFiles { path: asked.to_owned(), task: self.task.clone(), look: false };
         let call = self.call(Method::GET).query(&query).streaming(TAR);
         let mut stream = byte_stream(context.client.send(call).await?);
@@ -167,14 +180,20 @@ impl RemoteFiles {
                 None => unpacked.map_err(failed),
             }
         });
-        while let Some(bytes) = stream.next().await {
-            let bytes = bytes.map_err(|failure| {
-                Failure::failed(format!("{}:{path}: {}", self.name, failure.message))
-            });
-            let broke = bytes.is_err();
-            if feed.send(bytes).await.is_err() || broke {
-                break;
+        let forward = interruptible(async {
+            while let Some(bytes) = stream.next().await {
+                let bytes = bytes.map_err(|failure| {
+                    Failure::failed(format!("{}:{path}: {}", self.name, failure.message))
+                })?;
+                if feed.send(Ok(bytes)).await.is_err() {
+                    break;
+                }
             }
+            Ok(())
+        });
+        if let Err(failure) = forward.await {
+            // If unpacking has ended, it has failed by itself.
+            let _ = feed.send(Err(failure)).await;
         }
         drop(feed);
         unpack.await.map_err(|error| Failure::failed(error.to_string()))??;
@@ -223,6 +242,13 @@ impl RemoteFiles {
     ) -> Result<(String, PathBuf), Failure> {
         let data = std::fs::symlink_metadata(from)
             .map_err(|error| Failure::failed(format!("{}: {error}", from.display())))?;
+        if is_special(from) {
+            let hint = format!("orch exec -i {} -- sh -c 'cat >{path}'", self.name);
+            return Err(not_regular(from).hint(hint));
+        }
+        if let Ok(target) = std::fs::read_link(from) {
+            warn_of_link(&from.to_string_lossy(), &target.to_string_lossy());
+        }
         let contents = is_contents(&from.to_string_lossy());
         let is_dir = data.is_dir();
         let own = base_name(from)?;
@@ -290,6 +316,9 @@ fn destination(to: &Path, path: &str) -> Result<(PathBuf, TopLevel), Failure> {
         };
         return Ok((to.to_owned(), top));
     }
+    if is_special(to) {
+        return Err(not_regular(to).hint("name a file, or - for a tar stream"));
+    }
     let text = to.to_string_lossy();
     let parent = match to.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
@@ -306,6 +335,14 @@ fn destination(to: &Path, path: &str) -> Result<(PathBuf, TopLevel), Failure> {
     }
 }
 
+fn not_regular(path: &Path) -> Failure {
+    Failure::usage(format!("{} is neither a regular file nor a directory", path.display()))
+}
+
+fn warn_of_link(source: &str, target: &str) {
+    warn(&format!("{source} is a link to {target}; the link is copied, not what it points to"));
+}
+
 fn failed(error: ArchiveError) -> Failure {
     let passing = matches!(error, ArchiveError::Sink(_));
     let failure = Failure::failed(error.to_string());
@@ -316,15 +353,44 @@ fn failed(error: ArchiveError) -> Failure {
 fn forward_stdin(mut sink: BodyWriter) -> Result<(), Failure> {
     let mut stdin = io::stdin().lock();
     let mut piece = vec![0; SESSION_CHUNK_BYTES];
+    let mut seen = TarEnds::default();
     loop {
         let read = stdin
             .read(&mut piece)
             .map_err(|error| Failure::failed(format!("can't read standard input: {error}")))?;
         let bytes = piece.get(..read).unwrap_or_default();
+        seen.add(bytes);
         if bytes.is_empty() {
+            if seen.is_cut_off() {
+                let what = "the tar stream on standard input is empty or cut off";
+                return Err(Failure::failed(what).hint("see why the command before has failed"));
+            }
             return sink.flush().map_err(|error| failed(ArchiveError::Sink(error)));
         }
         sink.write_all(bytes).map_err(|error| failed(ArchiveError::Sink(error)))?;
+    }
+}
+
+/// The two ends of a tar stream. Receivers take one for complete if it ends between two files.
+#[derive(Default)]
+struct TarEnds {
+    first_block: Vec<u8>,
+    trailing_zeros: usize,
+}
+
+impl TarEnds {
+    const BLOCK_BYTES: usize = 512;
+
+    fn add(&mut self, bytes: &[u8]) {
+        self.first_block.extend(bytes.iter().take(Self::BLOCK_BYTES - self.first_block.len()));
+        let zeros = bytes.iter().rev().take_while(|byte| **byte == 0).count();
+        self.trailing_zeros = zeros + if zeros == bytes.len() { self.trailing_zeros } else { 0 };
+    }
+
+    fn is_cut_off(&self) -> bool {
+        // Engines also accept compressed streams, whose end they check.
+        let is_plain = self.first_block.get(257..262) == Some(b"ustar");
+        self.first_block.is_empty() || (is_plain && self.trailing_zeros < Self::BLOCK_BYTES)
     }
 }
 

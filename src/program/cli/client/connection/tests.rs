@@ -200,7 +200,7 @@ fn a_secret_is_never_repeated() {
 fn contexts_are_kept_for_their_owner_alone() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("orch/contexts.json");
-    let mut file = ContextFile::read(&path).unwrap();
+    let (mut file, _lock) = ContextFile::read_locked(&path).unwrap();
     assert!(file.contexts.is_empty());
     file.contexts.insert("prod".to_owned(), saved("https://s1:7400", Some(pem())));
     file.write(&path).unwrap();
@@ -208,6 +208,10 @@ fn contexts_are_kept_for_their_owner_alone() {
     assert_eq!((mode(&path), mode(path.parent().unwrap())), (0o600, 0o700));
     let read = ContextFile::read(&path).unwrap();
     assert_eq!(read.contexts["prod"].token.as_deref(), Some("key_context"));
+    let link = directory.path().join("link");
+    std::os::unix::fs::symlink(&path, &link).unwrap();
+    read.write(&link).unwrap();
+    assert!(link.is_symlink());
     std::fs::write(&path, "{").unwrap();
     let error = ContextFile::read(&path).unwrap_err();
     assert!(error.message.contains("contexts.json") && !error.hint.is_empty(), "{error}");

@@ -5,7 +5,6 @@ use std::path::Path;
 
 use futures::StreamExt as _;
 use serde::Serialize;
-use tokio::signal::unix::{SignalKind, signal};
 
 use super::lookup::VolumeScope;
 use crate::archive::volume::verify;
@@ -13,6 +12,7 @@ use crate::client::{ApiCall, byte_stream};
 use crate::context::Context;
 use crate::env::disk::sync_directory;
 use crate::failure::{Exit, Failure};
+use crate::local_file::interruptible;
 use crate::output::format::bytes;
 use crate::output::warn;
 use crate::view::volume::{SaveVolume, VolumeCopyState, VolumeRow};
@@ -110,17 +110,6 @@ pub(super) async fn all(
         }
         0 => Ok(()),
         failed => Err(Failure::failed(format!("{failed} of {total} volumes were not saved"))),
-    }
-}
-
-/// Drops `work` on a signal, which removes its partial file.
-async fn interruptible<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    let mut terminate = signal(SignalKind::terminate())?;
-    tokio::select! {
-        done = work => done,
-        _ = interrupt.recv() => Err(Failure::new(Exit::INTERRUPTED, "interrupted")),
-        _ = terminate.recv() => Err(Failure::new(Exit(143), "terminated")),
     }
 }
 
