@@ -366,6 +366,9 @@ run_named_tests() { run_tests --test it --run-ignored all "$@"; }
 
 # The static binary, which runs on any Linux of this architecture. If set, it is not built again.
 ORCH_BINARY=${ORCH_BINARY:-}
+# Another platform than this machine's, and the program that builds for it; see cross.sh.
+BUILD_TARGET=''
+BUILD_CARGO=cargo
 
 # build_static PROFILE [OPTION…] : builds it, unless ORCH_BINARY is set. `dist` is for releases and
 # benchmarks, `dev` builds fastest. Only the last crate is linked statically, so that build scripts
@@ -374,12 +377,20 @@ build_static() {
   [ -z "$ORCH_BINARY" ] || return 0
   local profile=$1
   shift
-  local smaller=()
-  # Options of Rust's own linker, which it has only for this architecture.
-  [ "$profile$(uname -m)" != distx86_64 ] ||
-    smaller=('-Clink-arg=-Wl,--icf=all' '-Clink-arg=-Wl,-z,pack-relative-relocs')
+  local linking=(-C target-feature=+crt-static) lld
+  case $profile-${BUILD_TARGET:-$(uname -m)} in
+    # Options of Rust's own linker, which is the default only for this architecture.
+    dist-x86_64) linking+=('-Clink-arg=-Wl,--icf=all' '-Clink-arg=-Wl,-z,pack-relative-relocs') ;;
+    # macOS has no static programs, and only the command line builds for it.
+    *-darwin) linking=() && set -- "$@" --package orch ;;
+    # GNU's linker fails on a static program with more than 128 MB of code.
+    *-aarch64*)
+      lld=$(dirname "$(rustc --print target-libdir)")/bin/gcc-ld
+      [ ! -d "$lld" ] || linking+=("-Clink-arg=-B$lld" -Clink-arg=-fuse-ld=lld)
+      ;;
+  esac
   # An incremental build would only be slower.
-  CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} cargo rustc --profile "$profile" --locked --bin orch "$@" -- \
-    -C target-feature=+crt-static -C debug-assertions=off -C strip=symbols "${smaller[@]}"
-  ORCH_BINARY=${CARGO_TARGET_DIR:-$PROJECT_DIR/target}/${profile/#dev/debug}/orch
+  CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} "$BUILD_CARGO" rustc --profile "$profile" --locked --bin orch \
+    ${BUILD_TARGET:+--target "$BUILD_TARGET"} "$@" -- -C debug-assertions=off -C strip=symbols "${linking[@]}"
+  ORCH_BINARY=${CARGO_TARGET_DIR:-$PROJECT_DIR/target}/${BUILD_TARGET:+$BUILD_TARGET/}${profile/#dev/debug}/orch
 }

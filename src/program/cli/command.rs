@@ -258,6 +258,13 @@ pub fn main(args: &[OsString], backends: &Backends) -> ExitCode {
         Ok(cli) => cli,
         Err(ConfigFileError::Flags(mut error)) => {
             let verb = args.get(1).and_then(|verb| verb.to_str());
+            // Asking for their missing arguments first would mislead.
+            if let Some(verb @ ("agent" | "proxy" | "bench" | "setup")) = verb
+                && args.len() == 2
+                && let Err(failure) = backends.full(&format!("orch {verb}"))
+            {
+                return ExitCode::from(output::failure(&failure).0);
+            }
             if verb.is_none_or(|verb| !TAKES_TEXT.contains(&verb)) {
                 without_dashes(&mut error);
             }

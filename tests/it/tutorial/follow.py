@@ -1,7 +1,7 @@
 """Types the commands of the tutorial into two shells, and checks their output and their results.
 
-As root: follow.py ORCH LOOPBACK_ADDRESS. Variables and curl's settings move the cluster to that
-address, so that the commands stay as they are.
+As root: follow.py ORCH LOOPBACK_ADDRESS [CLIENT]. Variables and curl's settings move the cluster to
+that address, so that the commands stay as they are. CLIENT is the program of the second shell.
 """
 
 import json
@@ -128,7 +128,7 @@ def end(process):
         process.wait()
 
 
-def follow(directory, environment, cleanup):
+def follow(directory, program, environment, cleanup):
     def bash(*arguments, **streams):
         process = subprocess.Popen(
             ["bash", "-o", "pipefail", *arguments],
@@ -143,6 +143,7 @@ def follow(directory, environment, cleanup):
 
     parts = re.split("## Clean up|Ctrl-C in the first terminal", PAGE)
     ((start, [welcome]), *work), before_stop, after_stop = map(steps, parts)
+    start = start.replace("target/debug/orch", str(program))
     # Only a terminal gets the welcome.
     screen, terminal = pty.openpty()
     server = bash("-c", f"exec {start}", stdin=subprocess.DEVNULL, stderr=terminal)
@@ -170,7 +171,7 @@ def follow(directory, environment, cleanup):
             remove(kind, f"orch.cluster={cluster:016x}")
 
 
-def main(program, address):
+def main(program, address, client=None):
     check_page()
     volumes = images.output("docker", "volume", "ls", "-q").split()
     assert "notes-data" not in volumes, "the volume notes-data exists; finish the tutorial first"
@@ -183,7 +184,8 @@ def main(program, address):
         with ThreadPoolExecutor() as pool:
             for made in [pool.submit(images.postgres), pool.submit(images.python)]:
                 made.result()
-        follow(Path(name), prepare(Path(name), Path(program).resolve(), address), cleanup)
+        environment = prepare(Path(name), Path(client or program).resolve(), address)
+        follow(Path(name), Path(program).resolve(), environment, cleanup)
 
 
 if __name__ == "__main__":
