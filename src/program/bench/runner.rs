@@ -324,6 +324,7 @@ impl From<PartArg> for services::ServiceScenario {
             PartArg::StartChecked => Self::StartChecked,
             PartArg::Update => Self::Update,
             PartArg::UpdateStopFirst => Self::UpdateStopFirst,
+            PartArg::UpdateUnderLoad => Self::UpdateUnderLoad,
             PartArg::Drain => Self::Drain,
             PartArg::Rollback => Self::Rollback,
         }

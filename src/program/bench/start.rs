@@ -107,7 +107,7 @@ impl StartBench<'_> {
             "image": self.options.image,
             "command": ["sleep", "600"],
             "stop_signal": "SIGKILL",
-            "resources": { "cpu": 0.02, "memory": "8Mi" },
+            "resources": { "cpu": 0.02, "memory": "32Mi" },
         });
         let begin = Instant::now();
         self.cluster.submit(&file).await?;

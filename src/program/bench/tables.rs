@@ -168,13 +168,19 @@ pub(crate) fn services_row(row: &services::ServicesRow) -> Vec<String> {
         (None, None) => dash(),
         (swarm, orch) => format!("{}, {}", least(swarm), least(orch)),
     };
+    let failed = [("Swarm", row.swarm_requests), ("orch", row.orch_requests)].map(|(name, all)| {
+        all.map(|all| {
+            format!("{name}: {} of {} requests failed", all.failed, all.answered + all.failed)
+        })
+    });
+    let note = (!row.note.is_empty()).then(|| row.note.clone());
     vec![
         row.what.clone(),
         row.swarm_ms.as_ref().map_or_else(dash, spread),
         row.orch_ms.as_ref().map_or_else(dash, spread),
         row.ratio.map_or_else(dash, |ratio| format!("{ratio:.2}")),
         fewest,
-        row.note.clone(),
+        note.into_iter().chain(failed.into_iter().flatten()).collect::<Vec<_>>().join("; "),
     ]
 }
 

@@ -293,9 +293,9 @@ pub enum BenchVerb {
     ///
     /// Swarm mode is enabled during the measurement if it is off. Drains need two agents without
     /// other work; both may use the same Docker engine, with different --name, --data-dir and
-    /// --bind-address.
+    /// --bind-address. The update under load needs a node that can join cluster networks.
     Services {
-        /// A local image with sleep, true and false, for example busybox
+        /// A local image with the programs of busybox
         #[arg(long)]
         image: String,
         /// Number of replicas started at once
@@ -419,6 +419,7 @@ pub enum PartArg {
     StartChecked,
     Update,
     UpdateStopFirst,
+    UpdateUnderLoad,
     Drain,
     Rollback,
 }

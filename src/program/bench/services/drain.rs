@@ -5,7 +5,6 @@ use std::time::Instant;
 
 use super::super::cluster::{POLL_INTERVAL, WAIT_TIMEOUT};
 use super::super::error::BenchError;
-use super::super::millis;
 use super::measure::{SEVERAL, ScenarioResult, ServiceScenario, ready, wait_until_healthy};
 use super::orch::{JOB, Orch, to_replica};
 use super::orchestrator::Orchestrator;
@@ -40,7 +39,7 @@ async fn drain(orch: &Orch, node: &str) -> Result<ScenarioResult, BenchError> {
         least = least.min(ready(&copies));
         let there = rows.iter().zip(&copies).any(|(row, copy)| !copy.ended && on(row, node));
         if !there && ready(&copies) == SEVERAL {
-            return Ok(ScenarioResult { millis: millis(begin), min_healthy: Some(least) });
+            return Ok(ScenarioResult::since(begin, Some(least)));
         }
         if begin.elapsed() > WAIT_TIMEOUT {
             return Err(BenchError::Timeout(

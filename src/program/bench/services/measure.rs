@@ -8,6 +8,7 @@ use super::super::cluster::{POLL_INTERVAL, WAIT_TIMEOUT};
 use super::super::engine::docker;
 use super::super::error::BenchError;
 use super::super::millis;
+use super::load::{self, RequestCounts};
 use super::orchestrator::{
     BenchService, BenchUpdateOrder, ContainerBehavior, Orchestrator, ReportedReplica,
 };
@@ -28,6 +29,8 @@ pub enum ServiceScenario {
     Update,
     /// An update that stops the old replica first.
     UpdateStopFirst,
+    /// An update of web servers with a health check, while a client sends requests.
+    UpdateUnderLoad,
     /// Draining a node.
     Drain,
     /// The automatic rollback of a failed update.
@@ -41,13 +44,14 @@ pub(super) const SEVERAL: u32 = 10;
 
 impl ServiceScenario {
     /// All measurements in the order of the table.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Kill,
         Self::KillChecked,
         Self::Start,
         Self::StartChecked,
         Self::Update,
         Self::UpdateStopFirst,
+        Self::UpdateUnderLoad,
         Self::Drain,
         Self::Rollback,
     ];
@@ -61,6 +65,7 @@ impl ServiceScenario {
             Self::StartChecked => format!("{replicas} replicas healthy, check every 1 s"),
             Self::Update => format!("update of {SEVERAL}, 1 at a time, start-first"),
             Self::UpdateStopFirst => format!("update of {SEVERAL}, 1 at a time, stop-first"),
+            Self::UpdateUnderLoad => format!("update of {SEVERAL} web servers under load"),
             Self::Drain => format!("drain of a node, {SEVERAL} replicas"),
             Self::Rollback => format!("failed update of {FEW}, until reverted"),
         }
@@ -79,12 +84,17 @@ impl ServiceScenario {
             Self::Start => (replicas, false),
             Self::StartChecked => (replicas, true),
             Self::Update | Self::UpdateStopFirst | Self::Drain => (SEVERAL, false),
+            Self::UpdateUnderLoad => (SEVERAL, true),
         };
         let order = match self {
             Self::UpdateStopFirst => BenchUpdateOrder::StopFirst,
             _ => BenchUpdateOrder::StartFirst,
         };
-        BenchService { replicas, version: 1, behavior: ContainerBehavior::Run, checked, order }
+        let behavior = match self {
+            Self::UpdateUnderLoad => ContainerBehavior::Serve,
+            _ => ContainerBehavior::Run,
+        };
+        BenchService { replicas, version: 1, behavior, checked, order }
     }
 }
 
@@ -94,6 +104,13 @@ pub(super) struct ScenarioResult {
     pub(super) millis: f64,
     /// The fewest healthy replicas seen during the run, where this is relevant.
     pub(super) min_healthy: Option<u32>,
+    pub(super) requests: Option<RequestCounts>,
+}
+
+impl ScenarioResult {
+    pub(super) fn since(begin: Instant, min_healthy: Option<u32>) -> Self {
+        Self { millis: millis(begin), min_healthy, requests: None }
+    }
 }
 
 /// Takes one measurement and removes what it created.
@@ -118,12 +135,16 @@ async fn run_once(
     let copies = wait_until_healthy(side, wanted).await?;
     match part {
         ServiceScenario::Start | ServiceScenario::StartChecked | ServiceScenario::Drain => {
-            Ok(ScenarioResult { millis: millis(begin), min_healthy: None })
+            Ok(ScenarioResult::since(begin, None))
         }
         ServiceScenario::Kill | ServiceScenario::KillChecked => kill(side, wanted, &copies).await,
         ServiceScenario::Update | ServiceScenario::UpdateStopFirst => {
             wait_until_stable(side, version).await?;
             update(side, service).await
+        }
+        ServiceScenario::UpdateUnderLoad => {
+            wait_until_stable(side, version).await?;
+            update_under_load(side, service).await
         }
         ServiceScenario::Rollback => {
             wait_until_stable(side, version).await?;
@@ -165,7 +186,7 @@ async fn kill(
         copies.iter().filter(|copy| copy.ready && copy.run != victim.run).count() == wanted as usize
     })
     .await?;
-    Ok(ScenarioResult { millis: millis(begin), min_healthy: None })
+    Ok(ScenarioResult::since(begin, None))
 }
 
 async fn update(side: &impl Orchestrator, old: BenchService) -> Result<ScenarioResult, BenchError> {
@@ -177,7 +198,31 @@ async fn update(side: &impl Orchestrator, old: BenchService) -> Result<ScenarioR
         all_of(copies, old.replicas, |of| of == version)
     })
     .await?;
-    Ok(ScenarioResult { millis: millis(begin), min_healthy: Some(least) })
+    Ok(ScenarioResult::since(begin, Some(least)))
+}
+
+async fn update_under_load(
+    side: &impl Orchestrator,
+    old: BenchService,
+) -> Result<ScenarioResult, BenchError> {
+    let client = side.start_client().await?;
+    let begin = Instant::now();
+    while RequestCounts::of(&load::outcomes(&client).await?).answered == 0 {
+        pause(begin, "the first answer to the client").await?;
+    }
+    let before = load::outcomes(&client).await?.len();
+    let updated = update(side, old).await?;
+    // The request that is under way counts too.
+    let at_end = load::outcomes(&client).await?.len();
+    let begin = Instant::now();
+    loop {
+        let all = load::outcomes(&client).await?;
+        if all.len() > at_end {
+            let requests = Some(RequestCounts::of(&all[before..]));
+            return Ok(ScenarioResult { requests, ..updated });
+        }
+        pause(begin, "the client's last request").await?;
+    }
 }
 
 async fn rollback(
@@ -195,7 +240,7 @@ async fn rollback(
         let healthy = copies.iter().filter(|copy| copy.ready && copy.version != bad).count();
         least = least.min(u32::try_from(healthy).unwrap_or(u32::MAX));
         if back && all_of(&copies, good.replicas, |of| of != bad) {
-            return Ok(ScenarioResult { millis: millis(begin), min_healthy: Some(least) });
+            return Ok(ScenarioResult::since(begin, Some(least)));
         }
         pause(begin, "the revert of a failed update").await?;
     }

@@ -1,10 +1,11 @@
 //! `orch bench services`: starts, restarts, updates and reverts of services, alternating between
-//! orch and Docker Swarm on the same engine. Both use their defaults unless a row says otherwise.
+//! orch and Docker Swarm on the same engine. orch has its defaults, and Swarm restarts without a delay.
 //!
 //! Start at `measure` for the measurements, at `orchestrator` for the interface that `orch` and
 //! `swarm` implement.
 
 mod drain;
+mod load;
 mod measure;
 mod orch;
 mod report;
@@ -26,6 +27,7 @@ use orchestrator::Orchestrator;
 use report::{ScenarioRuns, row};
 use swarm::{Swarm, SwarmMembership};
 
+pub use load::RequestCounts;
 pub use measure::ServiceScenario;
 pub use report::{ServicesReport, ServicesRow};
 
@@ -34,7 +36,7 @@ pub use report::{ServicesReport, ServicesRow};
 pub struct Options {
     /// The cluster under test.
     pub api: BenchApi,
-    /// An image on the engine that contains `sleep`, `true` and `false`, such as busybox.
+    /// An image on the engine that has the programs of busybox.
     pub image: String,
     /// Number of replicas to start at once; other measurements use fewer.
     pub replicas: u32,
@@ -53,7 +55,7 @@ pub async fn run(options: &Options, say: &dyn Fn(&str)) -> Result<ServicesReport
     let engine = docker(&["version", "--format", "{{.Server.Version}}"]).await?;
     let facts = MachineInfo::read(engine);
     let orch = Orch::new(&options.api, &options.image)?;
-    let swarm = Swarm::new(&options.image)?;
+    let swarm = Swarm::new(&options.image).await?;
     let membership = SwarmMembership::acquire().await;
     let outcome = tokio::select! {
         rows = rows(options, &orch, &swarm, &membership, say) => rows,

@@ -5,12 +5,17 @@ use serde_json::{Value, json};
 
 use super::super::cluster::ClusterClient;
 use super::super::error::BenchError;
-use super::orchestrator::{BenchService, BenchUpdateOrder, Orchestrator, ReportedReplica};
+use super::super::subprocess::wait_until;
+use super::load;
+use super::orchestrator::{
+    BenchService, BenchUpdateOrder, ContainerBehavior, Orchestrator, ReportedReplica,
+};
 use crate::config::BenchApi;
 use crate::view::allocation::{AllocationRow, AllocationState};
 use crate::view::deployment::DeploymentState;
 
 pub(super) const JOB: &str = "bench-services";
+const CLIENT_JOB: &str = "bench-services-client";
 
 pub(super) struct Orch {
     pub(super) cluster: ClusterClient,
@@ -50,12 +55,16 @@ impl Orch {
             "environment": { "BENCH_VERSION": service.version.to_string() },
             // The replicas ignore SIGTERM, and the stop timeout should not be measured.
             "stop_signal": "SIGKILL",
-            "resources": { "cpu": 0.02, "memory": "8Mi" },
+            // runc itself may need 14 MB to start a container.
+            "resources": { "cpu": 0.02, "memory": "32Mi" },
         });
         if let Some(fields) = file.as_object_mut() {
             if service.checked {
                 let check = json!({ "command": ["true"], "interval": "1s" });
                 fields.insert("healthcheck".to_owned(), check);
+            }
+            if service.behavior == ContainerBehavior::Serve {
+                fields.insert("networks".to_owned(), networks());
             }
             if service.order == BenchUpdateOrder::StopFirst {
                 fields.insert("update".to_owned(), json!({ "order": service.order.as_str() }));
@@ -86,9 +95,34 @@ impl Orchestrator for Orch {
         Ok(deployments.iter().any(|known| known.version == version && known.reverted_by.is_some()))
     }
 
+    async fn start_client(&self) -> Result<String, BenchError> {
+        let file = json!({
+            "job": CLIENT_JOB,
+            "replicas": 1,
+            "image": self.image,
+            "command": ["sh", "-c", load::script(JOB)],
+            "stop_signal": "SIGKILL",
+            "networks": networks(),
+        });
+        self.cluster.submit(&file).await?;
+        let mut container = None;
+        wait_until("the client to start", async || {
+            let rows = self.cluster.replicas(CLIENT_JOB).await.unwrap_or_default();
+            container = rows.into_iter().find_map(|row| row.container_id);
+            container.is_some()
+        })
+        .await?;
+        Ok(container.unwrap_or_default())
+    }
+
     async fn remove(&self) -> Result<(), BenchError> {
+        self.cluster.purge(CLIENT_JOB).await?;
         self.cluster.purge(JOB).await
     }
+}
+
+fn networks() -> Value {
+    json!({ JOB: { "scope": "cluster" } })
 }
 
 pub(super) fn to_replica(row: AllocationRow) -> ReportedReplica {

@@ -21,6 +21,8 @@ pub(super) enum ContainerBehavior {
     Run,
     /// Exit with code 1 at once.
     Fail,
+    /// Answer HTTP on a network that spans nodes.
+    Serve,
 }
 
 impl ContainerBehavior {
@@ -28,6 +30,7 @@ impl ContainerBehavior {
         match self {
             Self::Run => &["sleep", "3600"],
             Self::Fail => &["false"],
+            Self::Serve => &["httpd", "-f", "-h", "/etc"],
         }
     }
 }
@@ -73,6 +76,8 @@ pub(super) trait Orchestrator {
     async fn is_stable(&self, version: u64) -> Result<bool, BenchError>;
     /// Whether the system has started to roll back this version.
     async fn is_reverting(&self, version: u64) -> Result<bool, BenchError>;
-    /// Removes the service, if it exists, and waits until it is gone.
+    /// Starts the client that loads the service. Returns its container.
+    async fn start_client(&self) -> Result<String, BenchError>;
+    /// Removes the service and its client, if they exist, and waits until they are gone.
     async fn remove(&self) -> Result<(), BenchError>;
 }

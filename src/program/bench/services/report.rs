@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 
+use super::load::RequestCounts;
 use super::measure::ScenarioResult;
 use crate::bench::Spread;
 use crate::bench::error::BenchError;
@@ -31,6 +32,10 @@ pub struct ServicesRow {
     pub swarm_least: Option<u32>,
     /// The fewest healthy replicas seen with orch in any run.
     pub orch_least: Option<u32>,
+    /// The requests of all runs with Swarm; none without load.
+    pub swarm_requests: Option<RequestCounts>,
+    /// The requests of all runs with orch; none without load.
+    pub orch_requests: Option<RequestCounts>,
     /// Why something was not measured; may be empty.
     pub note: String,
 }
@@ -40,6 +45,7 @@ pub struct ServicesRow {
 pub(super) struct ScenarioRuns {
     pub(super) millis: Vec<f64>,
     pub(super) min_healthy: Option<u32>,
+    pub(super) requests: Option<RequestCounts>,
     pub(super) stopped: Option<String>,
 }
 
@@ -51,6 +57,8 @@ impl ScenarioRuns {
         match outcome {
             Ok(measured) => {
                 self.millis.push(measured.millis);
+                self.requests =
+                    measured.requests.map(|new| new.plus(self.requests.unwrap_or_default()));
                 self.min_healthy = match (self.min_healthy, measured.min_healthy) {
                     (Some(a), Some(b)) => Some(a.min(b)),
                     (a, b) => a.or(b),
@@ -81,6 +89,8 @@ pub(super) fn row(what: String, swarm: &ScenarioRuns, orch: &ScenarioRuns) -> Se
         ratio,
         swarm_least: swarm.min_healthy,
         orch_least: orch.min_healthy,
+        swarm_requests: swarm.requests,
+        orch_requests: orch.requests,
         note: note.into_iter().flatten().collect::<Vec<_>>().join("; "),
     }
 }

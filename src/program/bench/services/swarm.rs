@@ -7,9 +7,12 @@ use serde::Deserialize;
 use super::super::cluster::{POLL_INTERVAL, WAIT_TIMEOUT};
 use super::super::engine::{EngineClient, docker};
 use super::super::error::BenchError;
-use super::orchestrator::{BenchService, Orchestrator, ReportedReplica};
+use super::load;
+use super::orchestrator::{BenchService, ContainerBehavior, Orchestrator, ReportedReplica};
 
 const SERVICE: &str = "orch-bench-services";
+const CLIENT: &str = "orch-bench-services-client";
+const NETWORK: &str = "orch-bench-services";
 const VERSION: &str = "BENCH_VERSION";
 /// The network that the engine creates when it joins a swarm, and does not remove.
 const GATEWAY: &str = "docker_gwbridge";
@@ -44,7 +47,8 @@ impl SwarmMembership {
             "inactive false" => {
                 let had_gateway = docker(&["network", "inspect", GATEWAY]).await.is_ok();
                 // Listens on loopback, so that no other engine can join.
-                docker(&["swarm", "init", "--advertise-addr", "127.0.0.1"]).await?;
+                let addresses = ["--advertise-addr=127.0.0.1", "--listen-addr=127.0.0.1"];
+                docker(&[&["swarm", "init"][..], &addresses].concat()).await?;
                 Ok(Self::Created { had_gateway })
             }
             state => Ok(Self::Refused(format!("this engine is not a swarm manager: {state}"))),
@@ -75,8 +79,10 @@ pub(super) struct Swarm {
 }
 
 impl Swarm {
-    pub(super) fn new(image: &str) -> Result<Self, BenchError> {
-        Ok(Self { socket: EngineClient::new()?, image: image.to_owned() })
+    pub(super) async fn new(image: &str) -> Result<Self, BenchError> {
+        // Swarm would ask a registry before each start, unless the image is named by its ID.
+        let image = docker(&["image", "inspect", "--format", "{{.Id}}", image]).await?;
+        Ok(Self { socket: EngineClient::new()?, image })
     }
 
     fn create(&self, service: BenchService) -> Vec<String> {
@@ -84,8 +90,12 @@ impl Swarm {
         let mut args =
             to_strings(&["service", "create", "--detach", "--quiet", "--no-resolve-image"]);
         args.extend(to_strings(&["--name", SERVICE, "--stop-signal", "SIGKILL"]));
-        args.extend(to_strings(&["--limit-memory", "8m", "--reserve-memory", "8m"]));
+        args.extend(to_strings(&["--limit-memory", "32m", "--reserve-memory", "32m"]));
         args.extend(to_strings(&["--reserve-cpu", "0.02"]));
+        args.extend(to_strings(&["--restart-delay", "0s"]));
+        if service.behavior == ContainerBehavior::Serve {
+            args.extend(to_strings(&["--network", NETWORK, "--endpoint-mode", "dnsrr"]));
+        }
         args.extend(to_strings(&["--update-parallelism", "1", "--update-order", order]));
         // Rolls back a failed update, as orch does by default; Swarm only pauses it.
         args.extend(to_strings(&[
@@ -116,6 +126,9 @@ impl Swarm {
 
 impl Orchestrator for Swarm {
     async fn submit(&self, service: BenchService) -> Result<u64, BenchError> {
+        if service.version == 1 && service.behavior == ContainerBehavior::Serve {
+            docker(&["network", "create", "--driver", "overlay", "--attachable", NETWORK]).await?;
+        }
         let args = match service.version {
             1 => self.create(service),
             _ => Self::update(service),
@@ -139,7 +152,15 @@ impl Orchestrator for Swarm {
         Ok(known.iter().any(SwarmService::is_reverting))
     }
 
+    async fn start_client(&self) -> Result<String, BenchError> {
+        let run = ["run", "--detach", "--name", CLIENT, "--network", NETWORK, &self.image];
+        docker(&[&run[..], &["sh", "-c", &load::script(SERVICE)]].concat()).await
+    }
+
     async fn remove(&self) -> Result<(), BenchError> {
+        if docker(&["container", "inspect", CLIENT]).await.is_ok() {
+            docker(&["rm", "--force", CLIENT]).await?;
+        }
         let filter = format!("name={SERVICE}");
         if !docker(&["service", "ls", "--quiet", "--filter", &filter]).await?.is_empty() {
             docker(&["service", "rm", SERVICE]).await?;
@@ -150,7 +171,11 @@ impl Orchestrator for Swarm {
             let path = "/containers/json?all=true";
             let left: Vec<serde_json::Value> = self.socket.list(path, ("label", &label)).await?;
             if left.is_empty() {
-                return Ok(());
+                if docker(&["network", "inspect", NETWORK]).await.is_err() {
+                    return Ok(());
+                }
+                // Swarm refuses that until it has forgotten the last task.
+                let _ = docker(&["network", "rm", NETWORK]).await;
             }
             if begin.elapsed() > WAIT_TIMEOUT {
                 return Err(BenchError::Timeout(

@@ -5,7 +5,7 @@ use serde_json::json;
 use super::measure::{ScenarioResult, all_of, ready};
 use super::orchestrator::ReportedReplica;
 use super::report::{ScenarioRuns, row};
-use super::{BenchError, drain, swarm};
+use super::{BenchError, RequestCounts, drain, swarm};
 use crate::view::allocation::AllocationRow;
 use crate::view::node::{NodeRow, NodeRowState};
 
@@ -97,7 +97,7 @@ fn an_update_is_over_when_nothing_else_lives() {
 }
 
 fn measured(millis: f64, least: Option<u32>) -> Result<ScenarioResult, BenchError> {
-    Ok(ScenarioResult { millis, min_healthy: least })
+    Ok(ScenarioResult { millis, min_healthy: least, requests: None })
 }
 
 #[test]
@@ -114,6 +114,19 @@ fn a_row_has_both_sides() {
     assert_eq!(row.ratio, Some(0.5));
     assert_eq!((row.swarm_least, row.orch_least), (Some(3), Some(4)));
     assert_eq!(row.note, "");
+}
+
+#[test]
+fn the_requests_of_all_runs_are_added_up() {
+    let mut orch = ScenarioRuns::default();
+    for lines in [&["answered", "failed", "answered"][..], &["answered"]] {
+        let lines: Vec<String> = lines.iter().map(|line| (*line).to_owned()).collect();
+        let requests = Some(RequestCounts::of(&lines));
+        orch.record(Ok(ScenarioResult { millis: 1.0, min_healthy: None, requests })).unwrap();
+    }
+    let row = row("a thing".to_owned(), &ScenarioRuns::default(), &orch);
+    assert_eq!(row.orch_requests, Some(RequestCounts { answered: 3, failed: 1 }));
+    assert_eq!(row.swarm_requests, None);
 }
 
 #[test]
