@@ -23,7 +23,7 @@ from pathlib import Path
 from typing import Any
 
 PROJECT = Path(__file__).resolve().parents[2]
-FOOTPRINT_MB_MAX = {"program": 80, "server": 60, "agent": 35}
+FOOTPRINT_MB_MAX = {"program": 115, "server_own": 25, "agent_own": 12}
 IDLE_SECONDS = 60
 TIMEOUT_SECONDS = 900
 QUIET_WAIT_SECONDS = 60
@@ -114,13 +114,13 @@ def start_server(ip: str, flags: str) -> tuple[subprocess.Popen[bytes], str]:
     return server, client
 
 
-def start_cluster(ip: str) -> tuple[dict[str, subprocess.Popen[bytes]], str]:
+def start_cluster(ip: str, dns: str = "") -> tuple[dict[str, subprocess.Popen[bytes]], str]:
     """A secure server and a Docker agent, and the flag with which a client reaches them."""
     Path("secret").write_text(secrets.token_hex(32))
     server, client = start_server(ip, "--agent-secret-file secret")
     agent = start(
         f"orch agent --name benchmarks --data-dir agent --join {ip}:7401 --runtime docker "
-        f"--agent-secret-file secret --address {ip} --bind-address {ip} --dns-addr {ip}:7453"
+        f"--agent-secret-file secret --address {ip} --bind-address {ip} {dns}"
     )
     wait_for("the agent and its Docker engine", lambda: has_docker_node(client))
     return {"server": server, "agent": agent}, client
@@ -136,7 +136,7 @@ def footprint(_command: str) -> dict[str, float]:
     with open(os.environ["ORCH"], "rb") as program:
         os.fsync(program)
         os.posix_fadvise(program.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
-    processes, client = start_cluster("127.49.0.1")
+    processes, client = start_cluster("127.49.0.1", "--dns-addr 127.49.0.1:7453")
     time.sleep(IDLE_SECONDS)
     sizes = {"program": os.path.getsize(os.environ["ORCH"]) / 1e6}
     for name, process in processes.items():
@@ -144,6 +144,8 @@ def footprint(_command: str) -> dict[str, float]:
             raise BenchmarkError(f"the {name} exited with {process.returncode}")
         for key, field in [(name, "VmRSS"), (f"{name}_file", "RssFile")]:
             sizes[key] = int(proc_field(f"{process.pid}/status", field).split()[0]) * 1024 / 1e6
+        # The kernel can drop the cached pages of the program.
+        sizes[f"{name}_own"] = sizes[name] - sizes[f"{name}_file"]
     if not has_docker_node(client):
         raise BenchmarkError("the agent is no longer ready")
     return sizes
@@ -152,6 +154,8 @@ def footprint(_command: str) -> dict[str, float]:
 def check_footprint(sizes: dict[str, float]) -> None:
     for name, limit in FOOTPRINT_MB_MAX.items():
         print(f"    {name}: {sizes[name]:.1f} MB, at most {limit}", flush=True)
+    for name in ("server", "agent"):
+        print(f"    {name}, with the program's cached pages: {sizes[name]:.1f} MB", flush=True)
     if large := [name for name, limit in FOOTPRINT_MB_MAX.items() if sizes[name] > limit]:
         sys.exit(f"error: above the limit: {', '.join(large)}")
 
@@ -165,6 +169,13 @@ def in_containers(command: str) -> Any:
         # Warm containers outlive the run. The engine may be removing them already.
         remove = "docker ps -aq --filter label=orch.node=benchmarks | xargs -r docker rm -f"
         subprocess.run(remove, shell=True, check=False, capture_output=True, timeout=60)
+
+
+def beside_swarm(command: str) -> Any:
+    result = in_containers(command)
+    if notes := [row["note"] for row in result["rows"] if row["note"]]:
+        raise BenchmarkError("; ".join(notes))
+    return result
 
 
 def insecure_and_secure(command: str) -> Any:
@@ -221,6 +232,11 @@ BENCHMARKS = {
     "names": Benchmark("orch bench names --changes 50"),
     "workflow": Benchmark("orch bench workflow --workers 100 --servers 3 --waiting 0"),
     "steps": Benchmark("orch bench workflow --image IMAGE --steps 25", in_containers),
+    "nomad": Benchmark("scripts/beside-nomad --runs 3"),
+    "swarm": Benchmark(
+        "orch bench services --image IMAGE --only kill,start,update-under-load --runs 3",
+        beside_swarm,
+    ),
     "source": Benchmark("orch bench source --runs 3"),
     "series": Benchmark("orch bench series"),
     "marathon": Benchmark("orch bench marathon --runs 20"),

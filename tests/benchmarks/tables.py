@@ -5,7 +5,7 @@ import json
 import re
 import sys
 import textwrap
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from datetime import date
 from pathlib import Path
 from statistics import mean, median
@@ -16,6 +16,7 @@ from measure import BENCHMARKS, FGD, PROJECT
 BLOCK = re.compile(r"(<!-- figures: (\w+) -->\n).*?(<!-- /figures -->)", re.DOTALL)
 RECORDS: dict[str, Any] = {}
 Lines = Iterator[str]
+BESIDE_ZOOKEEPER = "{} (ZooKeeper: {})".format
 
 
 def number(value: float, digits: int = 3) -> str:
@@ -97,23 +98,53 @@ def headline() -> Lines:
         100,
     )
     yield "\n" + header("what", "figure", "runs", "command")
+    for field, what in [
+        ("tasks_seconds", "300 short processes, from submission until all are complete"),
+        ("replicas_seconds", "100 replicas of a process, from submission until all run"),
+    ]:
+        yield figure("nomad", what, beside_nomad(field, lambda seconds: duration(1000 * seconds)))
+    what = "memory of the orchestrator with those replicas"
+    yield figure("nomad", what, beside_nomad("memory_mb", lambda mb: f"{number(mb, 2)} MB"))
+    kill, start, update = result("swarm")["rows"]
+    for one, what in [
+        (start, "40 containers, from submission until all run"),
+        (kill, "from killing a container until it is replaced"),
+        (update, "a rolling update of 10 web servers under load"),
+    ]:
+        yield figure("swarm", what, f"{service(one, 'orch')} (Swarm: {service(one, 'swarm')})")
+    what = "writes a second of ZooKeeper clients to three servers, 256 in flight"
+    rates = zookeeper_rates("zookeeper-three", "set")
+    yield figure("zookeeper-three", what, BESIDE_ZOOKEEPER(*rates))
+    what = "placements a second through three servers: a million replicas on 5,000 simulated nodes"
+    yield figure("durable", what, number(result("durable")[0]["per_second"]))
+
+
+def beside_nomad(field: str, show: Callable[[float], str]) -> str:
+    figures = result("nomad")
+    theirs = f"Nomad {figures['nomad_version']}: {show(figures['Nomad'][field])}"
+    return f"{show(figures['orch'][field])} ({theirs})"
+
+
+def service(one: Any, side: str) -> str:
+    time = duration(one[f"{side}_ms"]["median"])
+    if not (requests := one[f"{side}_requests"]):
+        return time
+    return f"{time}, {requests['failed']:,} of {sum(requests.values()):,} requests failed"
+
+
+def servers() -> Lines:
     what = "writes a second to three servers, each on disk on a majority"
     yield figure("store", what, number(result("store")[0]["per_second"]["median"]))
-    beside = "{} (ZooKeeper: {})".format
-    for workload, what in [
-        ("set", "writes a second of ZooKeeper clients to three servers, 256 in flight"),
-        ("set_alone", "the same with a single client that waits for each write"),
-    ]:
-        yield figure("zookeeper-three", what, beside(*zookeeper_rates("zookeeper-three", workload)))
+    what = "writes a second of a single ZooKeeper client that waits for each, to three servers"
+    rates = zookeeper_rates("zookeeper-three", "set_alone")
+    yield figure("zookeeper-three", what, BESIDE_ZOOKEEPER(*rates))
     what = "pause of writes when the leader is killed"
-    yield figure("zookeeper-gap", what, beside(*zookeeper_gaps()))
+    yield figure("zookeeper-gap", what, BESIDE_ZOOKEEPER(*zookeeper_gaps()))
     what = "memory of an idle server; of an idle agent"
     sizes = [f"{number(result('footprint')[role], 2)} MB" for role in ("server", "agent")]
     yield figure("footprint", what, *sizes)
     what = "from marking one of 5,000 simulated agents lost to its replicas running elsewhere"
     yield figure("nodes", what, duration(1000 * value("nodes", "from lost to running elsewhere")))
-    what = "placements a second through three servers: a million replicas on 5,000 simulated nodes"
-    yield figure("durable", what, number(result("durable")[0]["per_second"]))
     what = "from killing the leader until 5,000 simulated agents with a million replicas are back"
     yield figure("failover", what, duration(result("failover")[1]["agents_back_ms"]))
 
@@ -201,7 +232,7 @@ def costs() -> Lines:
 
 
 def users() -> Lines:
-    for part in (headline, scheduling, services, costs):
+    for part in (headline, servers, scheduling, services, costs):
         yield from part()
 
 
