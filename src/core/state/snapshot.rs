@@ -1,6 +1,9 @@
 //! Encoding of the whole state: a magic word, a version, then rows, each as MessagePack after its
 //! length. Rows are ordered by table and key, so that equal states have equal bytes. New tables
 //! become new row variants; readers never skip an unknown row silently.
+//!
+//! Readers and writers are trait objects, since each package that called a generic function would
+//! compile the encoding of all tables again.
 
 use std::collections::BTreeMap;
 use std::io::{ErrorKind, Read, Write};
@@ -185,7 +188,7 @@ fn step_of(alloc: &Allocation) -> Option<(JobId, u16)> {
 ///
 /// # Errors
 /// If `out` fails.
-pub fn write(state: &State, out: &mut impl Write) -> Result<(), SnapshotError> {
+pub fn write(state: &State, out: &mut dyn Write) -> Result<(), SnapshotError> {
     write_rows(state, true, out)
 }
 
@@ -194,7 +197,7 @@ pub fn write(state: &State, out: &mut impl Write) -> Result<(), SnapshotError> {
 ///
 /// # Errors
 /// If `out` fails.
-pub fn write_for_backup(state: &State, out: &mut impl Write) -> Result<(), SnapshotError> {
+pub fn write_for_backup(state: &State, out: &mut dyn Write) -> Result<(), SnapshotError> {
     let staging = StagedSnapshot::default();
     let parts = OrdMap::new();
     write(&State { staging, parts, log_digest: None, ..state.clone() }, out)
@@ -204,11 +207,11 @@ pub fn write_for_backup(state: &State, out: &mut impl Write) -> Result<(), Snaps
 ///
 /// # Errors
 /// If `out` fails.
-pub(super) fn write_for_checksum(state: &State, out: &mut impl Write) -> Result<(), SnapshotError> {
+pub(super) fn write_for_checksum(state: &State, out: &mut dyn Write) -> Result<(), SnapshotError> {
     write_rows(&State { log_digest: None, ..state.clone() }, false, out)
 }
 
-fn write_rows(state: &State, with_nodes: bool, out: &mut impl Write) -> Result<(), SnapshotError> {
+fn write_rows(state: &State, with_nodes: bool, out: &mut dyn Write) -> Result<(), SnapshotError> {
     out.write_all(MAGIC)?;
     out.write_all(&VERSION.to_be_bytes())?;
     let mut rows = 0;
@@ -321,7 +324,7 @@ fn encode_row(row: &RowRef<'_>, buffer: &mut Vec<u8>) -> Result<(), CodecError> 
 ///
 /// # Errors
 /// If `input` fails, or is not a snapshot that this release supports.
-pub fn read(input: &mut impl Read) -> Result<State, SnapshotError> {
+pub fn read(input: &mut dyn Read) -> Result<State, SnapshotError> {
     read_up_to(input, FORMAT)
 }
 
@@ -329,7 +332,7 @@ pub fn read(input: &mut impl Read) -> Result<State, SnapshotError> {
 ///
 /// # Errors
 /// If `input` fails, or is not a supported snapshot.
-pub fn read_up_to(input: &mut impl Read, known: u32) -> Result<State, SnapshotError> {
+pub fn read_up_to(input: &mut dyn Read, known: u32) -> Result<State, SnapshotError> {
     let magic: [u8; 8] = read_array(input)?;
     if &magic != MAGIC {
         return Err(SnapshotError::Damaged("it does not begin as a snapshot does"));
@@ -350,7 +353,7 @@ pub fn read_up_to(input: &mut impl Read, known: u32) -> Result<State, SnapshotEr
         }
         bytes.clear();
         // Grows with the bytes that are there, not with the claimed length.
-        input.by_ref().take(length as u64).read_to_end(&mut bytes)?;
+        Read::take(&mut *input, length as u64).read_to_end(&mut bytes)?;
         if bytes.len() < length {
             return Err(SnapshotError::Damaged("it ends within a row"));
         }
@@ -381,11 +384,11 @@ fn is_table_row(bytes: &[u8]) -> bool {
     TableRow::VARIANTS.iter().any(|variant| name == Some(variant.as_bytes()))
 }
 
-fn read_u32(input: &mut impl Read) -> Result<u32, SnapshotError> {
+fn read_u32(input: &mut dyn Read) -> Result<u32, SnapshotError> {
     read_array(input).map(u32::from_be_bytes)
 }
 
-fn read_array<const N: usize>(input: &mut impl Read) -> Result<[u8; N], SnapshotError> {
+fn read_array<const N: usize>(input: &mut dyn Read) -> Result<[u8; N], SnapshotError> {
     let mut bytes = [0; N];
     input.read_exact(&mut bytes).map_err(|error| match error.kind() {
         ErrorKind::UnexpectedEof => SnapshotError::Damaged("it is cut off, or no snapshot at all"),
