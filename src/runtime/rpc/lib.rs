@@ -14,6 +14,7 @@ pub mod v1 {
 
 mod agent_error;
 pub mod backup;
+mod codec;
 pub mod digest;
 pub mod limits;
 mod logs;
