@@ -44,7 +44,7 @@ pub const ZK_CONNECTIONS_MAX: usize = 20_000;
 /// Watches of one ZooKeeper client.
 pub const ZK_WATCHES_PER_CONNECTION_MAX: usize = 250_000;
 /// Batches of one server's client requests that are in flight through the log. Internal.
-pub const ZK_BATCHES_IN_FLIGHT: usize = 2;
+pub const ZK_BATCHES_IN_FLIGHT: usize = 3;
 /// Requests up to which one batch is not split into two. Internal.
 pub const ZK_BATCH_REQUESTS_MIN: usize = 32;
 /// Client requests in one command. Internal.

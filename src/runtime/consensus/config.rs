@@ -65,7 +65,7 @@ impl Default for Tuning {
             election_min: Duration::from_millis(400),
             election_max: Duration::from_millis(800),
             propose_deadline: Duration::from_secs(10),
-            batches_in_flight: 2,
+            batches_in_flight: 3,
             snapshot_entries: fault::number("SNAPSHOT_ENTRIES", 50_000),
             snapshot_bytes: 64 << 20,
             keep_entries: fault::number("KEEP_ENTRIES", 10_000),
