@@ -219,7 +219,7 @@ BENCHMARKS = {
         data="openb",
         timed=False,
     ),
-    # Not just after those with a million replicas: its p99 is then many times as high.
+    # Before those with a million replicas: a virtual disk may stall after they free their memory.
     "latency": Benchmark(f"{SCHEDULE} --case latency --runs 3"),
     "store": Benchmark("orch bench store --servers 3 --outstanding 256 --runs 5"),
     "api": Benchmark("orch bench store --api --outstanding 256 --runs 3", insecure_and_secure),

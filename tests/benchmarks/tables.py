@@ -252,11 +252,13 @@ def zookeeper() -> Lines:
 def proxy() -> Lines:
     yield caption("proxy")
     theirs = f"HAProxy {peer('proxy')}"
-    yield header("protocol", "orch, requests/s", theirs, "ratio", "orch, p99", "HAProxy, p99")
+    details = ["orch, p99", "HAProxy, p99", "orch, CPU a request", "HAProxy, CPU a request"]
+    yield header("protocol", "orch, requests/s", theirs, "ratio", *details)
     for one in result("proxy"):
         rates = [number(one[field]["median"]) for field in ("orch", "haproxy")]
         times = [duration(one[field]["median"]) for field in ("orch_p99", "haproxy_p99")]
-        yield row(one["what"], *rates, number(one["ratio"], 2), *times)
+        cpu = [f"{number(one[f'{name}_cpu_us']['median'], 2)} µs" for name in ("orch", "haproxy")]
+        yield row(one["what"], *rates, number(one["ratio"], 2), *times, *cpu)
 
 
 def topic() -> Lines:

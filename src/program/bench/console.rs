@@ -13,7 +13,7 @@ use tokio_tungstenite::connect_async;
 use super::browser::Browser;
 use super::error::BenchError;
 use super::figures::{FigureRow, distribution, figure};
-use super::subprocess::{ServerProcess, wait_until};
+use super::subprocess::{ServerProcess, cpu_seconds, wait_until};
 
 /// Options of the benchmark.
 #[derive(Debug, Clone)]
@@ -106,18 +106,12 @@ async fn in_browser(url: &str) -> Result<Vec<FigureRow>, BenchError> {
     ])
 }
 
-/// CPU seconds that a process has used.
-fn cpu(process: u32) -> f64 {
-    let stat = procfs::process::Process::new(process.cast_signed()).and_then(|found| found.stat());
-    stat.map_or(0.0, |stat| (stat.utime + stat.stime) as f64 / procfs::ticks_per_second() as f64)
-}
-
 async fn viewers(count: usize, api: &str, server: &Child) -> Result<Vec<FigureRow>, BenchError> {
     let process = server.id().ok_or_else(|| BenchError::api("the server has ended"))?;
     let begin = Instant::now();
-    let before = cpu(process);
+    let before = cpu_seconds(process)?;
     tokio::time::sleep(VIEW_DURATION).await;
-    let alone = (cpu(process) - before) / begin.elapsed().as_secs_f64();
+    let alone = (cpu_seconds(process)? - before) / begin.elapsed().as_secs_f64();
 
     let mut viewers = JoinSet::new();
     for _ in 0..count {
@@ -135,9 +129,9 @@ async fn viewers(count: usize, api: &str, server: &Child) -> Result<Vec<FigureRo
         });
     }
     let begin = Instant::now();
-    let before = cpu(process);
+    let before = cpu_seconds(process)?;
     tokio::time::sleep(VIEW_DURATION).await;
-    let together = (cpu(process) - before) / begin.elapsed().as_secs_f64();
+    let together = (cpu_seconds(process)? - before) / begin.elapsed().as_secs_f64();
     viewers.abort_all();
     Ok(vec![
         figure("viewers", "", count as f64),

@@ -14,6 +14,7 @@ use tokio::net::TcpStream;
 
 use super::Spread;
 use super::error::BenchError;
+use super::subprocess::cpu_seconds;
 use crate::auth::authority::{CertificateAuthority, MemberKey, pem, to_pem};
 use crate::env::Env;
 use crate::model::expose::{ExposeSpec, Mode, PathPrefix, ServicePort};
@@ -50,6 +51,18 @@ pub struct ProxyBenchRow {
     pub haproxy_p99: Spread,
     /// The same through orch.
     pub orch_p99: Spread,
+    /// Microseconds of HAProxy's CPU time for each request, with its time in the kernel.
+    pub haproxy_cpu_us: Spread,
+    /// The same of orch.
+    pub orch_cpu_us: Spread,
+}
+
+/// The figures of each run through one proxy.
+#[derive(Default)]
+struct Runs {
+    rates: Vec<f64>,
+    p99: Vec<f64>,
+    cpu_us: Vec<f64>,
 }
 
 const REPLICAS: usize = 4;
@@ -72,12 +85,15 @@ fn failed(error: impl std::fmt::Display) -> BenchError {
 struct ChildProcesses(Vec<Child>);
 
 impl ChildProcesses {
-    fn start(&mut self, command: &mut Command) -> Result<(), BenchError> {
+    /// Returns the ID of the process.
+    fn start(&mut self, command: &mut Command) -> Result<u32, BenchError> {
         let command = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        self.0.push(command.spawn().map_err(|error| {
+        let child = command.spawn().map_err(|error| {
             failed(format!("can't start {:?}: {error}; {INSTALL_HINT}", command.get_program()))
-        })?);
-        Ok(())
+        })?;
+        let id = child.id();
+        self.0.push(child);
+        Ok(id)
     }
 }
 
@@ -105,7 +121,7 @@ pub async fn run(options: &Options) -> Result<Vec<ProxyBenchRow>, BenchError> {
     for port in replicas {
         programs.start(&mut nginx(directory.path(), *port)?)?;
     }
-    programs.start(&mut haproxy_of(
+    let haproxy_process = programs.start(&mut haproxy_of(
         directory.path(),
         replicas,
         [haproxy, haproxy_tls, haproxy_single],
@@ -119,6 +135,7 @@ pub async fn run(options: &Options) -> Result<Vec<ProxyBenchRow>, BenchError> {
     let single = [haproxy_single, orch_single].map(clear);
     let clear = [haproxy, orch].map(clear);
     let tls = [haproxy_tls, orch_tls].map(tls);
+    let processes = [haproxy_process, std::process::id()];
     let mut rows = Vec::new();
     for (what, urls, load) in [
         ("HTTP/1.1", clear.clone(), wrk as fn(&Options, &str, &Path) -> _),
@@ -127,27 +144,33 @@ pub async fn run(options: &Options) -> Result<Vec<ProxyBenchRow>, BenchError> {
         ("HTTP/1.1, a new client for each request", clear, wrk_closing),
         ("HTTP/1.1, without reuse", single, wrk),
     ] {
-        // Of each the requests per second, and the milliseconds.
-        let mut measured: [(Vec<f64>, Vec<f64>); 2] = Default::default();
+        let mut runs: [Runs; 2] = Default::default();
         for _ in 0..options.runs.max(1) {
-            for (url, (rates, times)) in urls.iter().zip(&mut measured) {
+            for ((url, process), runs) in urls.iter().zip(processes).zip(&mut runs) {
                 let options = options.clone();
                 let url = url.clone();
                 let path = directory.path().to_owned();
+                let cpu_before = cpu_seconds(process)?;
                 let loaded = tokio::task::spawn_blocking(move || load(&options, &url, &path));
-                let (rate, time) = loaded.await.map_err(failed)??;
-                rates.push(rate);
-                times.push(time);
+                let measured = loaded.await.map_err(failed)??;
+                let cpu = cpu_seconds(process)? - cpu_before;
+                runs.rates.push(measured.per_second);
+                runs.p99.push(measured.p99_ms);
+                runs.cpu_us.push(cpu * 1e6 / measured.requests as f64);
             }
         }
-        let [haproxy, orch] = measured.map(|(rates, times)| (Spread::of(rates), Spread::of(times)));
+        let [haproxy, orch] = runs;
+        let haproxy_rate = Spread::of(haproxy.rates);
+        let orch_rate = Spread::of(orch.rates);
         rows.push(ProxyBenchRow {
             what,
-            ratio: orch.0.median / haproxy.0.median,
-            haproxy: haproxy.0,
-            orch: orch.0,
-            haproxy_p99: haproxy.1,
-            orch_p99: orch.1,
+            ratio: orch_rate.median / haproxy_rate.median,
+            haproxy: haproxy_rate,
+            orch: orch_rate,
+            haproxy_p99: Spread::of(haproxy.p99),
+            orch_p99: Spread::of(orch.p99),
+            haproxy_cpu_us: Spread::of(haproxy.cpu_us),
+            orch_cpu_us: Spread::of(orch.cpu_us),
         });
     }
     drop(programs);
@@ -280,8 +303,16 @@ fn output(command: &mut Command) -> Result<String, BenchError> {
     Ok(said)
 }
 
-/// Requests per second, and the 99th percentile of their latency in milliseconds.
-type LoadResult = Result<(f64, f64), BenchError>;
+/// What a program for load has measured.
+#[derive(Debug, PartialEq)]
+struct Measured {
+    /// Not 0.
+    requests: usize,
+    per_second: f64,
+    p99_ms: f64,
+}
+
+type LoadResult = Result<Measured, BenchError>;
 
 fn wrk(options: &Options, url: &str, _: &Path) -> LoadResult {
     run_wrk(options, url, &[])
@@ -302,22 +333,24 @@ fn run_wrk(options: &Options, url: &str, arguments: &[&str]) -> LoadResult {
         .ok_or_else(|| failed(format!("wrk has measured nothing, or had errors: {said}")))
 }
 
-fn read_wrk(said: &str) -> Option<(f64, f64)> {
+fn read_wrk(said: &str) -> Option<Measured> {
     if said.contains("Non-2xx") || said.contains("Socket errors") {
         return None;
     }
     let after = |word: &str| said.lines().find_map(|line| line.trim().strip_prefix(word));
-    let rate = after("Requests/sec:")?.trim().parse().ok()?;
+    let (requests, _) = said.lines().find_map(|line| line.split_once(" requests in "))?;
+    let requests = requests.trim().parse().ok().filter(|requests| *requests > 0)?;
+    let per_second = after("Requests/sec:")?.trim().parse().ok()?;
     let time = after("99%")?.trim();
     let (number, unit) = time.split_at(time.find(|c: char| c.is_ascii_alphabetic())?);
     let number: f64 = number.parse().ok()?;
-    let millis = match unit {
+    let p99_ms = match unit {
         "us" => number / 1000.0,
         "ms" => number,
         "s" => number * 1000.0,
         _ => return None,
     };
-    Some((rate, millis))
+    Some(Measured { requests, per_second, p99_ms })
 }
 
 fn h2load(options: &Options, url: &str, directory: &Path) -> LoadResult {
@@ -334,7 +367,8 @@ fn h2load(options: &Options, url: &str, directory: &Path) -> LoadResult {
     let times = times.ok_or_else(|| failed("a request of h2load was not answered with 200"))?;
     let place = times.len() * 99 / 100;
     let p99 = times.get(place).copied().ok_or_else(|| failed("h2load has measured nothing"))?;
-    Ok((times.len() as f64 / seconds as f64, p99 / 1000.0))
+    let requests = times.len();
+    Ok(Measured { requests, per_second: requests as f64 / seconds as f64, p99_ms: p99 / 1000.0 })
 }
 
 /// The microseconds of all requests, the shortest first: each line has the start, the status and the time.
@@ -359,8 +393,11 @@ mod tests {
 
     #[test]
     fn what_the_tools_print_is_read() {
-        let said = "  Latency Distribution\n     50%    2.13ms\n     99%  950.00us\nRequests/sec:  27394.40\n";
-        assert_eq!(read_wrk(said), Some((27_394.4, 0.95)));
+        let said = "  Latency Distribution\n     50%    2.13ms\n     99%  950.00us\n  \
+                    82183 requests in 3.00s, 38.09MB read\nRequests/sec:  27394.40\n";
+        let measured = Measured { requests: 82_183, per_second: 27_394.4, p99_ms: 0.95 };
+        assert_eq!(read_wrk(said), Some(measured));
+        assert_eq!(read_wrk(&said.replace("82183", "0")), None);
         assert_eq!(read_wrk(&format!("{said}Non-2xx or 3xx responses: 5\n")), None);
         assert_eq!(read_h2load("1700\t200\t500\n1800\t200\t300\n"), Some(vec![300.0, 500.0]));
         assert_eq!(read_h2load("1700\t503\t500\n"), None);

@@ -127,8 +127,16 @@ pub fn run(args: BenchArgs, context: &BenchContext<'_>) -> Outcome {
         BenchVerb::Proxy { connections, run, runs } => {
             let options = proxy::Options { connections, run: run.as_duration(), runs };
             let rows = runtime()?.block_on(proxy::run(&options)).map_err(failed)?;
-            let headers =
-                ["PROTOCOL", "HAPROXY 1/s", "ORCH 1/s", "RATIO", "HAPROXY P99 ms", "ORCH P99 ms"];
+            let headers = [
+                "PROTOCOL",
+                "HAPROXY 1/s",
+                "ORCH 1/s",
+                "RATIO",
+                "HAPROXY P99 ms",
+                "ORCH P99 ms",
+                "HAPROXY CPU µs",
+                "ORCH CPU µs",
+            ];
             list(&rows, &headers, context, |row| {
                 vec![
                     row.what.into(),
@@ -137,6 +145,8 @@ pub fn run(args: BenchArgs, context: &BenchContext<'_>) -> Outcome {
                     format!("{:.2}", row.ratio),
                     spread(&row.haproxy_p99),
                     spread(&row.orch_p99),
+                    spread(&row.haproxy_cpu_us),
+                    spread(&row.orch_cpu_us),
                 ]
             })
         }

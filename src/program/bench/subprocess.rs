@@ -25,6 +25,15 @@ pub(super) struct ServerProcess {
     pub(super) cluster: ClusterClient,
 }
 
+/// The CPU seconds that a process has used, without its children.
+pub(super) fn cpu_seconds(process: u32) -> Result<f64, BenchError> {
+    let stat = procfs::process::Process::new(process.cast_signed()).and_then(|found| found.stat());
+    let stat = stat.map_err(|error| {
+        BenchError::Missing(format!("can't read the CPU time of process {process}: {error}"))
+    })?;
+    Ok((stat.utime + stat.stime) as f64 / procfs::ticks_per_second() as f64)
+}
+
 pub(super) fn free_address() -> Result<String, BenchError> {
     let listener = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr());
     Ok(listener.map_err(BenchError::api)?.to_string())
