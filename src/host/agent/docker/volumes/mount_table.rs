@@ -127,7 +127,10 @@ fn parse_layout(output: &str, path: &str) -> DiskLayout {
         if !is_in_memory {
             key.push(disk_name(output, &row).unwrap_or(UNKNOWN_WORD));
             let facts = output.lines().filter_map(|line| line.strip_prefix(prefix.as_str()));
-            key.extend(facts.flat_map(|line| line.split(' ')).map(lasting_word));
+            let mut facts = Vec::from_iter(facts);
+            // Each further mount at the same point repeats them, and must not make it another disk.
+            facts.dedup();
+            key.extend(facts.iter().flat_map(|line| line.split(' ')).map(lasting_word));
         }
         keys.insert(relative.display().to_string(), key.join(" "));
     }
@@ -371,6 +374,16 @@ mod tests {
         assert_eq!(bare.keys[""], "/docker/db/_data ? 77 ? f3a");
         assert_eq!([bare.depth, mounted.depth], [2, 5]);
         image().unwrap();
+    }
+
+    #[test]
+    fn a_disk_is_the_same_above_another_mount() {
+        let below = "2 0 8:1 /db /volume ro - ext4 /dev/sda1 rw\n";
+        let disk = "3 2 8:16 / /volume ro - xfs /dev/sdb rw\n";
+        let alone = format!("{disk}/volume 128 6\n/volume f3a\n");
+        let above =
+            format!("{below}{disk}/volume 128 6\n/volume 128 6\n/volume f3a\n/volume f3a\n");
+        assert_eq!(parse_layout(&above, "/db").keys, parse_layout(&alone, "/db").keys);
     }
 
     #[test]
