@@ -389,8 +389,9 @@ build_static() {
       [ ! -d "$lld" ] || linking+=("-Clink-arg=-B$lld" -Clink-arg=-fuse-ld=lld)
       ;;
   esac
-  # An incremental build would only be slower.
-  CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} "$BUILD_CARGO" rustc --profile "$profile" --locked --bin orch \
+  # An incremental build would only be slower. With huge pages for its allocator, the compiler is faster.
+  CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} MALLOC_CONF=thp:always,metadata_thp:always \
+    "$BUILD_CARGO" rustc --profile "$profile" --locked --bin orch \
     ${BUILD_TARGET:+--target "$BUILD_TARGET"} "$@" -- -C debug-assertions=off -C strip=symbols "${linking[@]}"
   ORCH_BINARY=${CARGO_TARGET_DIR:-$PROJECT_DIR/target}/${BUILD_TARGET:+$BUILD_TARGET/}${profile/#dev/debug}/orch
 }
