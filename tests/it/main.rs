@@ -15,6 +15,7 @@ mod architecture;
 mod bad_input;
 mod backups;
 mod bench_image;
+mod bench_input;
 mod bench_schedule;
 mod bench_mesos;
 mod bench_volume;

@@ -65,6 +65,7 @@ pub mod workflow;
 pub mod writes;
 pub mod zk;
 
+use std::sync::LazyLock;
 use std::time::Instant;
 
 use serde::Serialize;
@@ -89,6 +90,13 @@ impl Spread {
         let at = |i: usize| values.get(i).copied().unwrap_or_default();
         Self { median: at(values.len() / 2), min: at(0), max: at(values.len().saturating_sub(1)) }
     }
+}
+
+/// A name in a user's cluster. It differs for each process, so that a benchmark replaces and removes
+/// only what it has created.
+fn own_name(what: &str) -> String {
+    static SUFFIX: LazyLock<u32> = LazyLock::new(|| clock::random() as u32);
+    format!("bench-{what}-{:08x}", *SUFFIX)
 }
 
 /// Milliseconds since `begin`.

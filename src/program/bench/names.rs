@@ -38,7 +38,7 @@ use crate::state::{Command, Request, State};
 /// Options of the benchmark.
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// Directory for the server's temporary data.
+    /// An empty directory.
     pub dir: PathBuf,
     /// Number of services.
     pub services: u32,
@@ -66,9 +66,6 @@ const TCP: QueryContext = QueryContext { tcp: true, is_local: true, random: 1 };
 /// See [`ServerError`].
 pub async fn run(options: &Options) -> Result<Vec<FigureRow>, ServerError> {
     let dir = options.dir.join("bench-names");
-    if dir.exists() {
-        std::fs::remove_dir_all(&dir)?;
-    }
     let bench = NamesBench::start(&dir).await?;
     let rows = bench.measure(options, &dir).await;
     bench.stop().await;

@@ -31,7 +31,7 @@ use crate::state::{AllocChange, Command, Event, Request};
 /// Options of the benchmark.
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// Directory for the server's temporary data.
+    /// An empty directory.
     pub dir: PathBuf,
     /// Number of nodes.
     pub nodes: usize,
@@ -65,9 +65,6 @@ pub fn run(options: &Options) -> Result<Vec<FigureRow>, ServerError> {
     let server = runtime("bench-server")?;
     let agents = runtime(AGENT_THREAD_NAME)?;
     let dir = options.dir.join("bench-nodes");
-    if dir.exists() {
-        std::fs::remove_dir_all(&dir)?;
-    }
     let rows = server.block_on(measure(options, &dir, &agents));
     agents.shutdown_background();
     server.shutdown_timeout(Duration::from_secs(5));

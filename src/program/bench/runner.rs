@@ -1,5 +1,9 @@
 //! Turns the flags of `orch bench` into the options of a benchmark, and runs it.
 
+use std::path::PathBuf;
+
+use tempfile::TempDir;
+
 use crate::config::{
     BenchApi, BenchArgs, BenchContext, BenchFailure, BenchVerb, PartArg, WorkloadArg,
 };
@@ -39,7 +43,8 @@ pub fn run(args: BenchArgs, context: &BenchContext<'_>) -> Outcome {
             })
         }
         BenchVerb::Store { servers, outstanding, bytes, run, runs, dir, .. } => {
-            let dir = dir.unwrap_or_else(std::env::temp_dir);
+            let own = own_directory(dir)?;
+            let dir = own.path().to_owned();
             let value_bytes = bytes;
             let run = run.as_duration();
             let options = store::Options { dir, servers, outstanding, value_bytes, run, runs };
@@ -81,7 +86,11 @@ pub fn run(args: BenchArgs, context: &BenchContext<'_>) -> Outcome {
             if 2 * silent > nodes || silent == 0 {
                 return Err(usage("--silent must be at least 1 and at most half of --nodes"));
             }
-            let dir = dir.unwrap_or_else(std::env::temp_dir);
+            if heartbeat >= node_timeout {
+                return Err(usage("--heartbeat must be shorter than --node-timeout"));
+            }
+            let own = own_directory(dir)?;
+            let dir = own.path().to_owned();
             let calm = calm.as_duration();
             let options = nodes::Options { dir, nodes, silent, calm, heartbeat, node_timeout };
             let rows = nodes::run(&options).map_err(failed)?;
@@ -104,8 +113,9 @@ pub fn run(args: BenchArgs, context: &BenchContext<'_>) -> Outcome {
                     "--workers times --steps must be at most {MATRIX_CELLS_MAX}"
                 )));
             }
+            let own = own_directory(dir)?;
             let options = workflow::Options {
-                dir: dir.unwrap_or_else(std::env::temp_dir),
+                dir: own.path().to_owned(),
                 workers: workers.into_iter().map(usize::from).collect(),
                 steps: steps.into(),
                 length: length.as_duration(),
@@ -116,10 +126,8 @@ pub fn run(args: BenchArgs, context: &BenchContext<'_>) -> Outcome {
             object(&report, of_workflow(&report, context))
         }
         BenchVerb::Names { services, replicas, agents, changes, dir } => {
-            if agents == 0 {
-                return Err(usage("--agents must be at least 1"));
-            }
-            let dir = dir.unwrap_or_else(std::env::temp_dir);
+            let own = own_directory(dir)?;
+            let dir = own.path().to_owned();
             let options = names::Options { dir, services, replicas, agents, changes };
             let rows = runtime()?.block_on(names::run(&options)).map_err(failed)?;
             figures(&rows, context)
@@ -163,7 +171,8 @@ pub fn run(args: BenchArgs, context: &BenchContext<'_>) -> Outcome {
             figures(&rows, context)
         }
         BenchVerb::Series { series, dir } => {
-            let dir = dir.unwrap_or_else(std::env::temp_dir);
+            let own = own_directory(dir)?;
+            let dir = own.path().to_owned();
             let rows = series::run(&series::Options { dir, series }).map_err(failed)?;
             figures(&rows, context)
         }
@@ -296,6 +305,14 @@ fn labelled(
         zk::BenchTarget { label, ensemble }
     });
     Ok(targets.collect())
+}
+
+/// A new directory below `--dir`, so that a benchmark removes no files of a user or of another run.
+fn own_directory(parent: Option<PathBuf>) -> Result<TempDir, BenchFailure> {
+    let parent = parent.unwrap_or_else(std::env::temp_dir);
+    std::fs::create_dir_all(&parent)
+        .and_then(|()| tempfile::Builder::new().prefix("orch-bench-").tempdir_in(&parent))
+        .map_err(|error| failed(format!("--dir: can't write to {}: {error}", parent.display())))
 }
 
 fn runtime() -> Result<tokio::runtime::Runtime, BenchFailure> {

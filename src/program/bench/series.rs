@@ -14,7 +14,7 @@ use super::figures::{FigureRow, distribution, figure, resident_mib};
 /// Options of the benchmark.
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// Directory for the temporary data.
+    /// An empty directory.
     pub dir: PathBuf,
     /// Number of series.
     pub series: u32,
@@ -38,9 +38,6 @@ const QUERIES: usize = 20;
 /// The directory can't be used, or an answer is wrong.
 pub fn run(options: &Options) -> Result<Vec<FigureRow>, ServerError> {
     let dir = options.dir.join("bench-series");
-    if dir.exists() {
-        std::fs::remove_dir_all(&dir)?;
-    }
     let before = resident_mib();
     let store = SeriesStore::open(&dir, SIZE, START)?;
     let replicas = options.series / SERIES_PER_REPLICA;
@@ -193,6 +190,5 @@ mod tests {
         let rows = run(&Options { dir: dir.path().to_owned(), series: 1200 }).unwrap();
         assert_eq!(rows[0].value, 1200.0);
         assert!(rows[4].value > 0.0 && rows[4].value < 8.0, "{rows:?}");
-        assert!(!dir.path().join("bench-series").exists());
     }
 }

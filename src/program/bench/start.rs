@@ -1,6 +1,7 @@
 //! `orch bench start`: time to start containers through a cluster with one agent, alternating with
 //! `docker run -d` on the same engine.
 
+use std::sync::LazyLock;
 use std::time::Instant;
 
 use serde::Serialize;
@@ -42,7 +43,7 @@ pub struct StartRow {
     pub ratio: f64,
 }
 
-const JOB: &str = "bench-start";
+static JOB: LazyLock<String> = LazyLock::new(|| crate::own_name("start"));
 
 /// Runs the benchmark and removes what it created.
 ///
@@ -102,7 +103,7 @@ impl StartBench<'_> {
 
     async fn orch_many(&self) -> Result<f64, BenchError> {
         let file = json!({
-            "job": JOB,
+            "job": *JOB,
             "replicas": self.options.containers,
             "image": self.options.image,
             "command": ["sleep", "600"],
@@ -114,7 +115,7 @@ impl StartBench<'_> {
         let is_running = |row: &AllocationRow| row.state == AllocationState::Running;
         self.wait_for(self.options.containers as usize, is_running).await?;
         let elapsed = millis(begin);
-        self.cluster.purge(JOB).await?;
+        self.cluster.purge(&JOB).await?;
         Ok(elapsed)
     }
 
@@ -138,7 +139,7 @@ impl StartBench<'_> {
 
     async fn orch_one(&self) -> Result<f64, BenchError> {
         let file = json!({
-            "job": JOB,
+            "job": *JOB,
             "replicas": 1,
             "image": self.options.image,
             "command": ["sh", "-c", format!("mkdir /www; echo up > /www/index.html; exec {HTTPD}")],
@@ -150,7 +151,7 @@ impl StartBench<'_> {
         self.cluster.submit(&file).await?;
         self.wait_for(1, |row| row.health == "healthy").await?;
         let elapsed = millis(begin);
-        self.cluster.purge(JOB).await?;
+        self.cluster.purge(&JOB).await?;
         Ok(elapsed)
     }
 
@@ -162,13 +163,13 @@ impl StartBench<'_> {
     ) -> Result<(), BenchError> {
         let begin = Instant::now();
         loop {
-            let rows = self.cluster.replicas(JOB).await?;
+            let rows = self.cluster.replicas(&JOB).await?;
             let there = rows.iter().filter(|&row| condition(row));
             if there.count() == count {
                 return Ok(());
             }
             if begin.elapsed() > WAIT_TIMEOUT {
-                return Err(BenchError::Timeout(format!("job {JOB}"), WAIT_TIMEOUT.as_secs()));
+                return Err(BenchError::Timeout(format!("job {}", *JOB), WAIT_TIMEOUT.as_secs()));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }

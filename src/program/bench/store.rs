@@ -28,7 +28,7 @@ const SYNCS: usize = 200;
 /// Options of the benchmark.
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// Directory for temporary data.
+    /// An empty directory.
     pub dir: PathBuf,
     /// Cluster sizes to measure.
     pub servers: Vec<usize>,
@@ -96,14 +96,10 @@ pub enum StoreError {
 /// # Errors
 /// See [`StoreError`].
 pub async fn run(options: Options) -> Result<StoreReport, StoreError> {
-    std::fs::create_dir_all(&options.dir)?;
     let mut rows = Vec::new();
     let mut syncs = Vec::new();
     for servers in &options.servers {
         let dir = options.dir.join(format!("bench-store-{servers}"));
-        if dir.exists() {
-            std::fs::remove_dir_all(&dir)?;
-        }
         let cluster = RaftCluster::start(&dir, *servers).await?;
         for outstanding in &options.outstanding {
             let sync = fdatasync(&options.dir)?;

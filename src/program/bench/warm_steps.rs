@@ -1,6 +1,7 @@
 //! `orch bench workflow --image`: the time from the end of one step to the end of the next, in new
 //! and in warm containers of a running cluster.
 
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use serde::Serialize;
@@ -12,7 +13,7 @@ use crate::config::{BenchApi, BenchContext};
 use crate::tables::{Outcome, list};
 use crate::view::run::RunState;
 
-const JOB: &str = "bench-workflow";
+static JOB: LazyLock<String> = LazyLock::new(|| crate::own_name("workflow"));
 /// The times are the cluster's, so that this does not affect them.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -41,7 +42,7 @@ pub(super) async fn run(options: &Options) -> Result<Vec<StepTimes>, BenchError>
     let mut rows = Vec::new();
     for (container, warm) in [("cold", false), ("warm", true)] {
         let times = chain(&cluster, options, warm).await;
-        cluster.purge(JOB).await?;
+        cluster.purge(&JOB).await?;
         let mut times = times?;
         times.sort_unstable();
         let at = |percent: usize| times.get(times.len() * percent / 100).copied().unwrap_or(0);
@@ -71,8 +72,8 @@ async fn chain(
         let step = json!({ "needs": needs, "image": options.image, "run": script, "warm": warm });
         steps.insert(format!("s{number:03}"), step);
     }
-    cluster.submit(&json!({ "job": JOB, "steps": steps })).await?;
-    let id = cluster.start_run(JOB).await?.id;
+    cluster.submit(&json!({ "job": *JOB, "steps": steps })).await?;
+    let id = cluster.start_run(&JOB).await?.id;
     let mut ended = 0;
     let mut since = Instant::now();
     loop {

@@ -26,7 +26,7 @@ use crate::view::reason::Render;
 /// Options of the benchmark.
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// Directory for the servers' temporary data.
+    /// An empty directory.
     pub dir: PathBuf,
     /// Numbers of workers.
     pub workers: Vec<usize>,
@@ -149,9 +149,6 @@ impl WorkflowBench {
         work: WorkerConfig,
         agents: &Runtime,
     ) -> Result<Self, ServerError> {
-        if dir.exists() {
-            std::fs::remove_dir_all(dir)?;
-        }
         let servers = LocalServers::start(dir, servers, server::Config::default()).await?;
         let times = TaskTimes::default();
         let addr = servers.leader().addr.clone();

@@ -1,11 +1,11 @@
 //! `orch bench store --api`: writes through the API of running servers, in turn, so that a cluster
 //! with certificates and tokens can be compared with one without.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use reqwest::header::AUTHORIZATION;
-use reqwest::{Method, RequestBuilder};
+use reqwest::{Method, RequestBuilder, StatusCode};
 use serde::Serialize;
 use tokio::task::JoinSet;
 
@@ -15,6 +15,7 @@ use crate::config::BenchApi;
 
 /// Number of different variables written.
 const PATHS: usize = 1000;
+static PREFIX: LazyLock<String> = LazyLock::new(|| crate::own_name("store"));
 
 /// Options of the benchmark.
 #[derive(Debug, Clone)]
@@ -49,11 +50,21 @@ pub struct WritesRow {
 /// One run's writes per second, median and 99th percentile.
 type RunResult = [f64; 3];
 
-/// Runs the benchmark. The runs alternate between the servers.
+/// Runs the benchmark, and removes its variables, also after a failure.
 ///
 /// # Errors
 /// A request failed.
 pub async fn run(servers: &[BenchApi], options: &Options) -> Result<Vec<WritesRow>, BenchError> {
+    let mut outcome = compare(servers, options).await;
+    for api in servers {
+        let removed = remove_variables(api).await;
+        outcome = outcome.and_then(|rows| removed.map(|()| rows));
+    }
+    outcome
+}
+
+/// The runs alternate between the servers.
+async fn compare(servers: &[BenchApi], options: &Options) -> Result<Vec<WritesRow>, BenchError> {
     let mut rows: Vec<WritesRow> = Vec::new();
     for outstanding in &options.outstanding {
         let mut runs: Vec<Vec<RunResult>> = vec![Vec::new(); servers.len()];
@@ -77,19 +88,25 @@ pub async fn run(servers: &[BenchApi], options: &Options) -> Result<Vec<WritesRo
             });
         }
     }
-    for api in servers {
-        for number in 0..PATHS {
-            let removed = request(api, Method::DELETE, number).send().await;
-            removed.map_err(BenchError::api)?;
+    Ok(rows)
+}
+
+async fn remove_variables(api: &BenchApi) -> Result<(), BenchError> {
+    for number in 0..PATHS {
+        let response = request(api, Method::DELETE, number).send().await;
+        let response = response.map_err(BenchError::api)?;
+        // A short run does not write all of them.
+        if response.status() != StatusCode::NOT_FOUND {
+            response.error_for_status().map_err(BenchError::api)?;
         }
     }
-    Ok(rows)
+    Ok(())
 }
 
 fn request(api: &BenchApi, method: Method, number: usize) -> RequestBuilder {
     let addr = api.addr.trim_end_matches('/');
-    let request =
-        api.http.request(method, format!("{addr}/v1/variables/bench/{number}?project=bench"));
+    let url = format!("{addr}/v1/variables/{}/{number}?project=bench", *PREFIX);
+    let request = api.http.request(method, url);
     match &api.bearer {
         Some(bearer) => request.header(AUTHORIZATION, bearer.clone()),
         None => request,

@@ -45,24 +45,27 @@ pub enum BenchVerb {
     /// Measure writes to a cluster in this process, compared with the disk's fdatasync
     Store {
         /// Numbers of servers
-        #[arg(long, value_delimiter = ',', default_values_t = [1, 3])]
+        #[arg(long, value_delimiter = ',', default_values_t = [1, 3],
+            value_parser = parse_count)]
         servers: Vec<usize>,
         /// Numbers of requests in flight
-        #[arg(long, value_delimiter = ',', default_values_t = [1, 64, 256, 1024])]
+        #[arg(long, value_delimiter = ',', default_values_t = [1, 64, 256, 1024],
+            value_parser = parse_count)]
         outstanding: Vec<usize>,
         /// Bytes of each value
         #[arg(long, default_value_t = 512)]
         bytes: usize,
         /// Duration of one run
-        #[arg(long, default_value = "3s")]
+        #[arg(long, default_value = "3s", value_parser = parse_run)]
         run: Millis,
         /// Number of runs
-        #[arg(long, default_value_t = 5)]
+        #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
         runs: u32,
         /// Directory on the disk to measure [default: the one for temporary files]
         #[arg(long)]
         dir: Option<PathBuf>,
-        /// Write through the API of the servers in --addr instead, and compare them with the first
+        /// Instead, write variables of the project bench through the API of the servers in --addr, and
+        /// compare them with the first
         #[arg(long, conflicts_with_all = ["servers", "dir"])]
         api: bool,
     },
@@ -134,7 +137,8 @@ pub enum BenchVerb {
             value_parser = clap::value_parser!(u32).range(0..=100_000))]
         waiting: u32,
         /// Numbers of servers for the overhead of a step
-        #[arg(long, value_delimiter = ',', default_values_t = [1, 3])]
+        #[arg(long, value_delimiter = ',', default_values_t = [1, 3],
+            value_parser = parse_count)]
         servers: Vec<usize>,
         /// Directory for the servers' data [default: the one for temporary files]
         #[arg(long)]
@@ -150,10 +154,10 @@ pub enum BenchVerb {
         #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=100))]
         replicas: u32,
         /// Number of agents
-        #[arg(long, default_value_t = 10)]
+        #[arg(long, default_value_t = 10, value_parser = parse_count)]
         agents: usize,
         /// Number of changes, one after the other
-        #[arg(long, default_value_t = 200)]
+        #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u32).range(1..))]
         changes: u32,
         /// Directory for the server's data [default: the one for temporary files]
         #[arg(long)]
@@ -165,7 +169,7 @@ pub enum BenchVerb {
         #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=4000))]
         connections: u16,
         /// Duration of one run
-        #[arg(long, default_value = "5s")]
+        #[arg(long, default_value = "5s", value_parser = parse_run)]
         run: Millis,
         /// Number of runs
         #[arg(long, default_value_t = 5)]
@@ -174,7 +178,7 @@ pub enum BenchVerb {
     /// Measure a cluster network beside a plain veth and wireguard-go; needs root
     Network {
         /// Duration of one run
-        #[arg(long, default_value = "3s")]
+        #[arg(long, default_value = "3s", value_parser = parse_run)]
         run: Millis,
         /// Number of runs
         #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
@@ -280,7 +284,7 @@ pub enum BenchVerb {
         #[arg(long)]
         image: String,
         /// Number of containers started at once
-        #[arg(long, default_value_t = 40)]
+        #[arg(long, default_value_t = 40, value_parser = clap::value_parser!(u32).range(1..=1000))]
         containers: u32,
         /// Number of parallel docker run commands
         #[arg(long, default_value_t = 4)]
@@ -330,7 +334,7 @@ pub enum BenchVerb {
             value_parser = clap::value_parser!(u32).range(0..=1_000_000))]
         value_bytes: u32,
         /// Duration of one run
-        #[arg(long, default_value = "3s")]
+        #[arg(long, default_value = "3s", value_parser = parse_run)]
         run: Millis,
         /// Number of runs
         #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
@@ -366,7 +370,7 @@ pub enum BenchVerb {
             value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
         rate: u32,
         /// How long to follow the ensemble
-        #[arg(long, default_value = "10s")]
+        #[arg(long, default_value = "10s", value_parser = parse_run)]
         run: Millis,
         /// Number of runs for reading and copying
         #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
@@ -386,6 +390,22 @@ pub enum BenchVerb {
             value_parser = clap::value_parser!(u32).range(0..=1_000_000))]
         value_bytes: u32,
     },
+}
+
+/// Parses a number without which there is nothing to measure.
+fn parse_count(text: &str) -> Result<usize, String> {
+    match text.parse::<usize>() {
+        Ok(0) => Err("must be at least 1".to_owned()),
+        parsed => parsed.map_err(|error| error.to_string()),
+    }
+}
+
+/// Parses the duration of a run.
+fn parse_run(text: &str) -> Result<Millis, String> {
+    match text.parse::<Millis>() {
+        Ok(Millis(0)) => Err("must be longer than 0s".to_owned()),
+        parsed => parsed.map_err(|error| error.to_string()),
+    }
 }
 
 /// Parses an ensemble without a path.

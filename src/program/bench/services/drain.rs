@@ -22,7 +22,7 @@ pub(super) async fn measure(orch: &Orch) -> Result<ScenarioResult, BenchError> {
 async fn run_once(orch: &Orch) -> Result<ScenarioResult, BenchError> {
     orch.submit(ServiceScenario::Drain.service(SEVERAL)).await?;
     wait_until_healthy(orch, SEVERAL).await?;
-    let rows = orch.cluster.replicas(JOB).await?;
+    let rows = orch.cluster.replicas(&JOB).await?;
     let node = busiest(&orch.cluster.nodes().await?, &rows)?;
     orch.record_drain(&node);
     let measured = drain(orch, &node).await;
@@ -34,7 +34,7 @@ async fn drain(orch: &Orch, node: &str) -> Result<ScenarioResult, BenchError> {
     orch.cluster.drain(node).await?;
     let mut least = SEVERAL;
     loop {
-        let rows = orch.cluster.replicas(JOB).await?;
+        let rows = orch.cluster.replicas(&JOB).await?;
         let copies: Vec<_> = rows.iter().cloned().map(to_replica).collect();
         least = least.min(ready(&copies));
         let there = rows.iter().zip(&copies).any(|(row, copy)| !copy.ended && on(row, node));

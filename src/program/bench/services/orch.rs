@@ -1,5 +1,7 @@
 //! orch's side, through the REST API.
 
+use std::sync::LazyLock;
+
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
@@ -14,8 +16,8 @@ use crate::config::BenchApi;
 use crate::view::allocation::{AllocationRow, AllocationState};
 use crate::view::deployment::DeploymentState;
 
-pub(super) const JOB: &str = "bench-services";
-const CLIENT_JOB: &str = "bench-services-client";
+pub(super) static JOB: LazyLock<String> = LazyLock::new(|| crate::own_name("services"));
+static CLIENT_JOB: LazyLock<String> = LazyLock::new(|| crate::own_name("client"));
 
 pub(super) struct Orch {
     pub(super) cluster: ClusterClient,
@@ -48,7 +50,7 @@ impl Orch {
 
     fn file(&self, service: BenchService) -> Value {
         let mut file = json!({
-            "job": JOB,
+            "job": *JOB,
             "replicas": service.replicas,
             "image": self.image,
             "command": service.behavior.command(),
@@ -80,34 +82,34 @@ impl Orchestrator for Orch {
     }
 
     async fn replicas(&self) -> Result<Vec<ReportedReplica>, BenchError> {
-        Ok(self.cluster.replicas(JOB).await?.into_iter().map(to_replica).collect())
+        Ok(self.cluster.replicas(&JOB).await?.into_iter().map(to_replica).collect())
     }
 
     async fn is_stable(&self, version: u64) -> Result<bool, BenchError> {
-        let deployments = self.cluster.deployments(JOB).await?;
+        let deployments = self.cluster.deployments(&JOB).await?;
         Ok(deployments
             .iter()
             .any(|known| known.version == version && known.status == DeploymentState::Successful))
     }
 
     async fn is_reverting(&self, version: u64) -> Result<bool, BenchError> {
-        let deployments = self.cluster.deployments(JOB).await?;
+        let deployments = self.cluster.deployments(&JOB).await?;
         Ok(deployments.iter().any(|known| known.version == version && known.reverted_by.is_some()))
     }
 
     async fn start_client(&self) -> Result<String, BenchError> {
         let file = json!({
-            "job": CLIENT_JOB,
+            "job": *CLIENT_JOB,
             "replicas": 1,
             "image": self.image,
-            "command": ["sh", "-c", load::script(JOB)],
+            "command": ["sh", "-c", load::script(&JOB)],
             "stop_signal": "SIGKILL",
             "networks": networks(),
         });
         self.cluster.submit(&file).await?;
         let mut container = None;
         wait_until("the client to start", async || {
-            let rows = self.cluster.replicas(CLIENT_JOB).await.unwrap_or_default();
+            let rows = self.cluster.replicas(&CLIENT_JOB).await.unwrap_or_default();
             container = rows.into_iter().find_map(|row| row.container_id);
             container.is_some()
         })
@@ -116,13 +118,13 @@ impl Orchestrator for Orch {
     }
 
     async fn remove(&self) -> Result<(), BenchError> {
-        self.cluster.purge(CLIENT_JOB).await?;
-        self.cluster.purge(JOB).await
+        self.cluster.purge(&CLIENT_JOB).await?;
+        self.cluster.purge(&JOB).await
     }
 }
 
 fn networks() -> Value {
-    json!({ JOB: { "scope": "cluster" } })
+    json!({ JOB.as_str(): { "scope": "cluster" } })
 }
 
 pub(super) fn to_replica(row: AllocationRow) -> ReportedReplica {
