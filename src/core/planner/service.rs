@@ -12,7 +12,7 @@ use super::progress::{SettledReplicas, expendable_at, is_unpromoted};
 use super::replacements::ReplacementReadiness;
 use super::replicas::{RescheduleTime, is_backing_off, reschedule_time, was_stopped_for_update};
 use super::restarts::outdated_replicas;
-use super::scheduler::companions::{is_separated, stop_deadline};
+use super::scheduler::companions::Companions;
 use super::scheduler::{PlacementRequest, refusal_when_empty};
 use super::slots::{ReplicaSlot, group, slots, vacant_replicas};
 use crate::model::allocation::{AllocStatus, Allocation, Health, StopReason};
@@ -59,6 +59,7 @@ struct ServicePass<'p, 's> {
     deployment: Option<&'s Deployment>,
     mode: DeploymentMode,
     settled: SettledReplicas<'s>,
+    companions: Companions<'s>,
     /// The current version can't start yet.
     blocked: bool,
     /// See [`crate::state::State::fallback_version`].
@@ -89,7 +90,7 @@ impl<'s> ServicePass<'_, 's> {
         let policy = running.map_or(Cow::Borrowed(job), Cow::Owned);
         let ready = 0;
         let in_flight = 0;
-        let successors = 0;
+        let companions = Companions::of(pass.state, policy.spec());
         let settled = SettledReplicas::new(pass.state, pass.inputs.now, job);
         ServicePass {
             pass,
@@ -98,6 +99,7 @@ impl<'s> ServicePass<'_, 's> {
             deployment,
             mode,
             settled,
+            companions,
             blocked: waits,
             fallback,
             outdated,
@@ -105,7 +107,7 @@ impl<'s> ServicePass<'_, 's> {
             policy,
             ready,
             in_flight,
-            replacements: successors,
+            replacements: 0,
         }
     }
 
@@ -253,7 +255,7 @@ impl<'s> ServicePass<'_, 's> {
         let unfit = self.runtime_deadline(alloc).filter(|from| *from <= now);
         let barred =
             node.and_then(|node| self.pass.state.projects().exclusion(&self.id.project, node));
-        let is_apart = is_separated(self.pass.state, self.policy.spec(), alloc);
+        let is_apart = self.companions.is_separated(self.pass.state, self.policy.spec(), alloc);
         let is_unfit =
             unfit.is_some() || barred.is_some() || is_apart || self.has_lost_companion(alloc);
         if drained {
@@ -266,7 +268,7 @@ impl<'s> ServicePass<'_, 's> {
 
     /// Whether it may no longer wait for a node on which it can follow a preempted job.
     fn has_lost_companion(&self, alloc: &Allocation) -> bool {
-        let deadline = stop_deadline(self.pass.state, self.policy.spec(), alloc);
+        let deadline = self.companions.stop_deadline(self.pass.state, self.policy.spec(), alloc);
         deadline.is_some_and(|at| at <= self.pass.inputs.now)
     }
 
@@ -321,7 +323,7 @@ impl<'s> ServicePass<'_, 's> {
     /// Plans a single replica, independently of the others.
     fn plan_replica(&mut self, index: u32, slot: &mut ReplicaSlot<'s>) {
         self.stop_replaced(index, slot);
-        let apart = |alloc| stop_deadline(self.pass.state, self.policy.spec(), alloc);
+        let apart = |a| self.companions.stop_deadline(self.pass.state, self.policy.spec(), alloc);
         let unfit = slot.desired().flat_map(|a| [self.runtime_deadline(a), apart(a)]).flatten();
         for at in unfit.filter(|at| *at > self.pass.inputs.now).collect::<Vec<_>>() {
             self.pass.plan.schedule_replan(at);

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use crate::model::allocation::{Allocation, Desired, StopReason};
 use crate::model::job::JobSpec;
-use crate::model::name::JobId;
+use crate::model::name::{JobId, NodeName};
 use crate::model::time::{Millis, Timestamp};
 use crate::state::State;
 
@@ -27,30 +27,56 @@ pub(super) fn follows(state: &State, spec: &JobSpec, other: &JobId) -> bool {
     seen.contains(other)
 }
 
-/// Whether a job with which it has to run, or its group, is on other nodes now.
-pub(crate) fn is_separated(state: &State, spec: &JobSpec, alloc: &Allocation) -> bool {
-    if state.group_node(&alloc.job, spec).is_some_and(|node| *node != alloc.node) {
-        return true;
-    }
-    spec.placement.with.iter().any(|other| {
-        let nodes = || state.live_of(other).filter(|other| other.is_active());
-        nodes().next().is_some() && nodes().all(|other| other.node != alloc.node)
-    })
+/// Where the jobs run with which a job has to run. A pass reads that once for all replicas.
+pub(crate) struct Companions<'s> {
+    /// The nodes of each of those jobs that has an active replica.
+    active: Vec<BTreeSet<&'s NodeName>>,
+    /// The nodes from which one of their replicas was preempted.
+    preempted: BTreeSet<&'s NodeName>,
 }
 
-/// When it has to stop, because the last replica of a companion was preempted from its node.
-pub(crate) fn stop_deadline(
-    state: &State,
-    spec: &JobSpec,
-    alloc: &Allocation,
-) -> Option<Timestamp> {
-    let preempted_at = |other: &JobId| {
-        let here = state.allocs_on(&alloc.node).filter(|one| one.job == *other);
-        let last = here.max_by_key(|one| (!one.ended(), one.changed_at))?;
-        let was_preempted =
-            matches!(last.desired, Desired::Stop(StopReason::Preempted | StopReason::Reclaimed));
-        (was_preempted && last.ended() && last.changed_at >= alloc.created_at)
-            .then_some(last.changed_at)
-    };
-    Some(spec.placement.with.iter().filter_map(preempted_at).min()? + FOLLOW_TIMEOUT)
+fn was_preempted(alloc: &Allocation) -> bool {
+    alloc.ended()
+        && matches!(alloc.desired, Desired::Stop(StopReason::Preempted | StopReason::Reclaimed))
+}
+
+impl<'s> Companions<'s> {
+    pub(crate) fn of(state: &'s State, spec: &JobSpec) -> Self {
+        let mut active = Vec::new();
+        let mut preempted = BTreeSet::new();
+        for other in &spec.placement.with {
+            let replicas = state.live_of(other).filter(|one| one.is_active());
+            let nodes = BTreeSet::from_iter(replicas.map(|one| &one.node));
+            if !nodes.is_empty() {
+                active.push(nodes);
+            }
+            let stopped = state.leaving_of(other).filter(|one| was_preempted(one));
+            preempted.extend(stopped.map(|one| &one.node));
+        }
+        Self { active, preempted }
+    }
+
+    /// Whether a job with which it has to run, or its group, is on other nodes now.
+    pub(crate) fn is_separated(&self, state: &State, spec: &JobSpec, alloc: &Allocation) -> bool {
+        state.group_node(&alloc.job, spec).is_some_and(|node| *node != alloc.node)
+            || self.active.iter().any(|nodes| !nodes.contains(&alloc.node))
+    }
+
+    /// When it has to stop, because the last replica of a companion was preempted from its node.
+    pub(crate) fn stop_deadline(
+        &self,
+        state: &State,
+        spec: &JobSpec,
+        alloc: &Allocation,
+    ) -> Option<Timestamp> {
+        if !self.preempted.contains(&alloc.node) {
+            return None;
+        }
+        let preempted_at = |other: &JobId| {
+            let here = state.allocs_on(&alloc.node).filter(|one| one.job == *other);
+            let last = here.max_by_key(|one| (!one.ended(), one.changed_at))?;
+            (was_preempted(last) && last.changed_at >= alloc.created_at).then_some(last.changed_at)
+        };
+        Some(spec.placement.with.iter().filter_map(preempted_at).min()? + FOLLOW_TIMEOUT)
+    }
 }
