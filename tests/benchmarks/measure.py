@@ -224,7 +224,7 @@ BENCHMARKS = {
     "store": Benchmark("orch bench store --servers 3 --outstanding 256 --runs 5"),
     "api": Benchmark("orch bench store --api --outstanding 256 --runs 3", insecure_and_secure),
     "schedule": Benchmark(MILLION),
-    "durable": Benchmark(f"{MILLION} --durable --servers 3"),
+    "durable": Benchmark(f"{MILLION} --durable --servers 3 --runs 3"),
     "preemption": Benchmark(f"{MILLION} --case preemption"),
     "failover": Benchmark(f"{MILLION} --case failover"),
     "rules": Benchmark(f"{SCHEDULE} --allocations 200000 --case spread,affinity"),
