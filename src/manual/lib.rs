@@ -72,6 +72,9 @@ pub static PAGES: &[Page] = pages! {
     "Reference" {
         "job-file" ("fetch") "compose-keys" "permissions" "commands" "settings" "api"
         "metrics" ("series") "limits" "terms" "benchmarks"
+        "jobs-reference" "volumes-reference" "backup-reference" "network-reference"
+        "automation-reference" "monitoring-reference" "cluster-reference" "security-reference"
+        "migration-reference"
     }
 };
 
