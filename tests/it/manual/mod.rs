@@ -207,6 +207,30 @@ fn links_lead_somewhere() {
     assert!(followed > 50, "only {followed} links were found");
 }
 
+/// How each row on restores in backup-reference.md begins, with the state's tables that it explains.
+const RESTORE_ROWS: &[(&str, &str)] = &[
+    ("jobs, their deployments", "jobs deployments purges dropped_volumes"),
+    ("Marathon's apps", "marathon"),
+    ("variables, policies", "variables rules sources"),
+    ("alerts and their rules", "alerts anomalies notifications"),
+    ("projects, budgets", "projects budgets pools ownership"),
+    ("nodes and allocations", "nodes allocs"),
+    ("runs of workflows", "runs"),
+    ("releases of several jobs", "releases"),
+    ("pushed images", "pushed_images"),
+    ("Mesos frameworks", "frameworks"),
+    ("znodes and", "zk zk_imports"),
+    ("the [authors]", "authors"),
+    ("volumes", "volumes"),
+    ("[topics]", "topics secrets certificates networks backup_plans"),
+    ("tokens, the CA", "access roles"),
+    ("events, including", "events history"),
+    ("the stored replies", "replies"),
+    ("the known proxies", "proxies retired_servers mesos_masters"),
+    ("the record of the last server recovery", "recovery backups"),
+    ("the list of work", "restore_pause"),
+];
+
 #[test]
 fn each_table_of_the_state_is_configuration_or_live_data_in_a_restore() {
     // Counters, and requests in progress.
@@ -220,12 +244,15 @@ fn each_table_of_the_state_is_configuration_or_live_data_in_a_restore() {
     let names = stored.chain(tables).filter_map(|line| Some(line.trim().split_once(": ")?.0));
     let names: BTreeSet<_> =
         names.filter(|name| !others.split(' ').any(|one| one == *name)).collect();
-    let page = Document::read("src/manual/backup.md").text;
+    let page = Document::read("src/manual/backup-reference.md").text;
     let rows = page
         .lines()
         .filter_map(|row| row.split_once("| configuration |").or(row.split_once("| live |")));
-    let listed: BTreeSet<_> =
-        rows.flat_map(|(first, _)| first.split('`').skip(1).step_by(2)).collect();
+    let mut listed = BTreeSet::new();
+    for (row, _) in rows {
+        let known = RESTORE_ROWS.iter().find(|(start, _)| row.starts_with(&format!("| {start}")));
+        listed.extend(known.unwrap_or_else(|| panic!("RESTORE_ROWS lacks {row}")).1.split(' '));
+    }
     assert!(names.contains("topics") && names.contains("jobs"));
-    assert_eq!(listed, names, "each table needs its row in backup.md");
+    assert_eq!(listed, names, "each table needs its row in backup-reference.md");
 }
