@@ -323,7 +323,7 @@ impl<'s> ServicePass<'_, 's> {
     /// Plans a single replica, independently of the others.
     fn plan_replica(&mut self, index: u32, slot: &mut ReplicaSlot<'s>) {
         self.stop_replaced(index, slot);
-        let apart = |a| self.companions.stop_deadline(self.pass.state, self.policy.spec(), alloc);
+        let apart = |a| self.companions.stop_deadline(self.pass.state, self.policy.spec(), a);
         let unfit = slot.desired().flat_map(|a| [self.runtime_deadline(a), apart(a)]).flatten();
         for at in unfit.filter(|at| *at > self.pass.inputs.now).collect::<Vec<_>>() {
             self.pass.plan.schedule_replan(at);
