@@ -67,7 +67,8 @@ pub struct List {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ListZkSessions {
-    /// Only imported sessions whose clients have not reconnected yet.
+    /// Only sessions that were imported from a ZooKeeper ensemble, and whose clients have not
+    /// reconnected to orch yet.
     pub waiting: bool,
     /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
@@ -86,9 +87,10 @@ pub struct UsageQuery {
     pub project: Option<String>,
     /// Only allocations of this job.
     pub job: Option<String>,
-    /// The time whose usage is returned instead of the latest (RFC 3339, or the last 02:40 in UTC).
+    /// Returns the usage at this past time instead of the latest. Either an RFC 3339 timestamp, or
+    /// a time of day such as `02:40`, which means its most recent occurrence in UTC.
     pub at: Option<String>,
-    /// The time since which the history of the usage is returned too (RFC 3339).
+    /// Also returns the history of the usage, beginning at this time (RFC 3339).
     pub since: Option<String>,
     /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
@@ -101,8 +103,8 @@ pub struct UsageQuery {
 pub struct ReadServices {
     /// Only this project [default: all].
     pub project: Option<String>,
-    /// The time whose traffic is returned instead of the latest (RFC 3339, or the last 02:40 in
-    /// UTC).
+    /// Returns the traffic at this past time instead of the latest. Either an RFC 3339 timestamp,
+    /// or a time of day such as `02:40`, which means its most recent occurrence in UTC.
     pub at: Option<String>,
 }
 
@@ -111,7 +113,8 @@ pub struct ReadServices {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ReadMap {
-    /// The point in time: RFC 3339, or the last 02:40 in UTC [default: now].
+    /// The point in time to show: an RFC 3339 timestamp, or a time of day such as `02:40`, which
+    /// means its most recent occurrence in UTC [default: now].
     pub at: Option<String>,
     /// Only this project [default: all].
     pub project: Option<String>,
@@ -265,9 +268,11 @@ pub struct ReadEndpoints {
 pub struct ListVariables {
     /// Only this project.
     pub project: Option<String>,
-    /// The job of the project whose variables are used.
+    /// The name of a job in `project`. If given, the request is about that job's own variables
+    /// instead of the project's.
     pub job: Option<String>,
-    /// Whether to use the variables of the cluster, which all projects inherit.
+    /// Whether the request is about the cluster-wide variables, which all projects inherit, instead
+    /// of a project's variables.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub cluster: bool,
     /// Only paths with this prefix.
@@ -406,7 +411,7 @@ pub struct ReadFiles {
     pub path: String,
     /// The task [default: the first one].
     pub task: Option<String>,
-    /// Whether to only return the metadata.
+    /// Whether to return only the metadata of the file or directory, without its contents.
     pub look: bool,
 }
 
@@ -428,7 +433,8 @@ pub struct WriteFiles {
 pub struct Forward {
     /// The port number inside the container, or the port name in the job file.
     pub port: String,
-    /// The task, if there are several and the port is not published.
+    /// The name of the task to connect to. Needed if the replica has several tasks and the port is
+    /// not published.
     pub task: Option<String>,
 }
 
@@ -439,19 +445,25 @@ pub struct Forward {
 pub struct WriteVariable {
     /// The project [default: default].
     pub project: Option<String>,
-    /// The index that the last write must have had; 0: the variable must not exist.
+    /// Changes the variable only if its `modified_index` still has this value (compare-and-set).
+    /// With 0, the variable must not exist.
     pub if_index: Option<u64>,
-    /// The job of the project whose variables are used.
+    /// The name of a job in `project`. If given, the request is about that job's own variables
+    /// instead of the project's.
     pub job: Option<String>,
-    /// Whether to use the variables of the cluster, which all projects inherit.
+    /// Whether the request is about the cluster-wide variables, which all projects inherit, instead
+    /// of a project's variables.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub cluster: bool,
-    /// Whether the value is JSON: a map is merged with what it inherits, and `null` removes.
+    /// Whether the value is JSON instead of text. A JSON object is merged with the object that is
+    /// inherited from the project or the cluster, and `null` removes an inherited value.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub json: bool,
-    /// Whether lower layers can't change the variable [default: as before].
+    /// Whether to lock the variable, so that the projects or jobs that inherit it can't override it
+    /// [default: the lock stays as it is].
     pub lock: Option<bool>,
-    /// Whether the response must have all `deployments`; 503 while they are not known yet.
+    /// Whether the response must list, in its field `deployments`, every deployment that brings the
+    /// new value to a job. If so, the status is 503 while those deployments are not known yet.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub deployments: bool,
 }
@@ -463,9 +475,11 @@ pub struct WriteVariable {
 pub struct ReadVariable {
     /// The project [default: default].
     pub project: Option<String>,
-    /// The job of the project whose variables are used.
+    /// The name of a job in `project`. If given, the request is about that job's own variables
+    /// instead of the project's.
     pub job: Option<String>,
-    /// Whether to use the variables of the cluster, which all projects inherit.
+    /// Whether the request is about the cluster-wide variables, which all projects inherit, instead
+    /// of a project's variables.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub cluster: bool,
     /// The consistency of the read [default: linearizable].
@@ -479,14 +493,18 @@ pub struct ReadVariable {
 pub struct RollbackVariable {
     /// The project [default: default].
     pub project: Option<String>,
-    /// The job of the project whose variables are used.
+    /// The name of a job in `project`. If given, the request is about that job's own variables
+    /// instead of the project's.
     pub job: Option<String>,
-    /// Whether to use the variables of the cluster, which all projects inherit.
+    /// Whether the request is about the cluster-wide variables, which all projects inherit, instead
+    /// of a project's variables.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub cluster: bool,
-    /// The revision [default: the one before the last].
+    /// The number of the revision whose value the variable gets again [default: the revision before
+    /// the latest].
     pub to: Option<u64>,
-    /// Whether the response must have all `deployments`; 503 while they are not known yet.
+    /// Whether the response must list, in its field `deployments`, every deployment that brings the
+    /// new value to a job. If so, the status is 503 while those deployments are not known yet.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub deployments: bool,
 }
@@ -509,17 +527,19 @@ pub struct SaveSnapshot {
 pub struct RestoreSnapshot {
     /// The only project to restore from the snapshot; others stay as they are.
     pub project: Option<String>,
-    /// Whether to restore the snapshot even if its keyring is lost; what that keyring has sealed
-    /// stays unreadable.
+    /// Whether to restore the snapshot even if its keyring, the set of keys that encrypt secrets,
+    /// is lost. Everything that was encrypted with those keys stays unreadable.
     pub without_keyring: bool,
     /// Whether to leave ZooKeeper's tree, its sessions and migrations as they are.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub keep_zk: bool,
-    /// Whether to also return existing topics, with their messages and subscriptions, to the
-    /// snapshot.
+    /// Whether to also reset the topics (message queues) that exist now, with their messages and
+    /// subscriptions, to their state in the snapshot. Otherwise existing topics stay as they are.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub replace_topics: bool,
-    /// Whether to pause all that acts on the outside, until `POST /v1/snapshot/resume`.
+    /// Whether the restore is a drill on a test cluster. If so, work that affects outside systems,
+    /// such as notifications, backups and scheduled jobs, is paused until `POST
+    /// /v1/snapshot/resume`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub rehearsal: bool,
 }
@@ -539,13 +559,13 @@ pub struct EventsQuery {
     pub project: Option<String>,
     /// Only this node.
     pub node: Option<String>,
-    /// Only events that contain all these words, in any case.
+    /// Only events that contain all these words; upper and lower case are not distinguished.
     pub find: Option<String>,
     /// Only failures.
     pub failures: bool,
-    /// Only these kinds, with commas between them.
+    /// Only events whose field `kind` has one of these comma-separated values.
     pub kind: Option<String>,
-    /// Only these changes, with commas between them.
+    /// Only events whose field `change` has one of these comma-separated values.
     pub change: Option<String>,
     /// Only events up to this time (RFC 3339); needs `follow=false`.
     pub until_time: Option<String>,
@@ -602,7 +622,8 @@ pub struct WriteZkNode {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct RemoveServer {
-    /// Whether to remove it without copying its pushed images, even if some are then lost.
+    /// Whether to remove the server without first copying the container images that were pushed to
+    /// it to other servers. Images that only this server has are then lost.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
 }
@@ -670,7 +691,8 @@ pub struct WatchZk {
     pub path: Option<String>,
     /// Whether to include all znodes below this one.
     pub recursive: bool,
-    /// Only changes after this position [default: new changes].
+    /// Only changes after this position in the log of znode changes, as given by the `position` of
+    /// an earlier change [default: only new changes].
     pub since: Option<u64>,
 }
 
@@ -678,7 +700,8 @@ pub struct WatchZk {
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ZkRowsQuery {
-    /// The `generation` of the import that the rows are for.
+    /// The current `generation` of the import that receives the rows. That counter increases
+    /// whenever the import starts over.
     pub generation: u64,
     /// The number of the first chunk in the body.
     #[serde(default)]
@@ -689,8 +712,10 @@ pub struct ZkRowsQuery {
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ZkTransactionsQuery {
-    /// The `generation` of the import that the transactions are for.
+    /// The current `generation` of the import that receives the transactions. That counter
+    /// increases whenever the import starts over.
     pub generation: u64,
-    /// The newest zxid of the copy, for example `0x1f`.
+    /// The newest zxid that the import's copy of the znode tree has so far, for example `0x1f`. The
+    /// transactions in the body follow this zxid.
     pub after: String,
 }

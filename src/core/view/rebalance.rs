@@ -24,7 +24,8 @@ pub struct RebalanceReply {
     pub moves: Vec<MoveRow>,
 }
 
-/// The move of a replica to another node. It stops only after its replacement is ready.
+/// The move of a replica to another node. The replica's old allocation stops only after its
+/// replacement is ready.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MoveRow {
     /// The owning project.
@@ -33,12 +34,12 @@ pub struct MoveRow {
     pub job: String,
     /// The replica number.
     pub index: u32,
-    /// The allocation.
+    /// The ID of the replica's current allocation.
     pub id: String,
     /// The replica's current node.
     pub from: String,
     /// The replica's new node.
     pub to: String,
-    /// The reason.
+    /// The reason for the move, in words.
     pub why: String,
 }

@@ -18,28 +18,32 @@ use super::open_enum::open_enum;
 use super::plan::JobPlan;
 use super::time::Time;
 
-/// The job files of a release, and the jobs that leave with it.
+/// A request for a release: several jobs that are submitted together, and can be tracked and undone
+/// as one unit. A release can also stop jobs that are no longer needed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ReleaseRequest {
     /// The job files; at least one.
     pub files: Vec<ReleaseFile>,
-    /// The jobs to stop once the others are up, as `PROJECT/JOB`, or `JOB` in the project `default`.
+    /// The jobs to stop once the jobs in `files` are up, each as `PROJECT/JOB`, or as `JOB` for the
+    /// project `default`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub removes: Vec<String>,
-    /// Whether the failure of one job undoes the others.
+    /// Whether the cluster undoes the whole release if one of its jobs fails, by returning the jobs
+    /// to their earlier definitions.
     #[serde(default)]
     pub atomic: bool,
     /// Whether to resolve image names again, at their registry, and replace the replicas whose
     /// image has changed.
     #[serde(default)]
     pub pull: bool,
-    /// For names of pushed images, the digest for each platform, as a push has returned them. The
-    /// jobs of their project get exactly these, also if the name was pushed again meanwhile.
+    /// Pins images that were pushed to the cluster: a map from image name to a map from platform to
+    /// digest, as the push returned them. The jobs of the image's project get exactly these
+    /// digests, even if another image was pushed under the same name meanwhile.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub pushed: BTreeMap<String, BTreeMap<String, String>>,
-    /// The version that the job must currently have; 0: the job must not exist. Requires one job,
-    /// without `removes` and `atomic`.
+    /// The version that the job must currently have; 0: the job must not exist. Allowed only if
+    /// `files` define exactly one job, and neither `removes` nor `atomic` is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub if_version: Option<u64>,
 }
@@ -48,12 +52,12 @@ pub struct ReleaseRequest {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ReleaseFile {
-    /// The file's name in messages.
+    /// The name by which error messages and warnings refer to the file.
     pub name: String,
     /// The file's contents.
     pub text: String,
-    /// `application/yaml`, `application/json` or `application/toml` [default: detected, also a
-    /// Compose file].
+    /// The file's format: `application/yaml`, `application/json` or `application/toml`. If absent,
+    /// the format is detected from the text, which may then also be a Compose file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub content_type: Option<String>,
     /// The variables of a Compose file, as the text of a `.env` file.
@@ -61,18 +65,20 @@ pub struct ReleaseFile {
     pub variables: Option<String>,
 }
 
-/// The release that a submission has made or continues.
+/// The release that tracks the submitted jobs. A release is a numbered record of jobs that were
+/// submitted together, by which they can be followed and undone as one unit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SubmittedRelease {
     /// The owning project.
     pub project: String,
     /// The release's number in its project.
     pub number: u64,
-    /// Whether the submission has made it; otherwise an earlier one of the same jobs has.
+    /// Whether this request created the release. If false, an earlier submission of the same jobs
+    /// created it, and that release continues.
     pub created: bool,
 }
 
-/// What submitting a release would change.
+/// What would change if the jobs of a request were submitted together, as one release.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ReleasePlan {
     /// The plans of the jobs, in the order of the files.
@@ -81,20 +87,23 @@ pub struct ReleasePlan {
     pub removals: Vec<PlannedRemoval>,
 }
 
-/// A job that a release would stop.
+/// A job that would be stopped by a release, which is a submission of several jobs as one unit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PlannedRemoval {
     /// The owning project.
     pub project: String,
     /// The job's name in its project.
     pub job: String,
-    /// Whether it would stop before the other jobs are up.
+    /// Whether this job would be stopped before the jobs that the release deploys are up, instead
+    /// of afterwards.
     pub early: bool,
     /// When it would stop, and why, for example `would stop when the other jobs are up`.
     pub message: String,
 }
 
-/// A release, with where its jobs stand now.
+/// A release, with the current state of its jobs. A release is a numbered record of jobs that were
+/// submitted together. Undoing it returns the jobs to their earlier definitions, and is itself
+/// recorded as a new release.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ReleaseRow {
     /// The owning project.
@@ -103,40 +112,48 @@ pub struct ReleaseRow {
     pub number: u64,
     /// The time of the submission.
     pub at: Time,
-    /// The caller that has made it.
+    /// The caller that submitted the release.
     pub by: String,
-    /// Whether the failure of one job undoes the others.
+    /// Whether the cluster undoes the whole release if one of its jobs fails, by returning the jobs
+    /// to their earlier definitions.
     pub atomic: bool,
-    /// `deploying` or `blocked` while it is open; then `succeeded`, `failed` or `superseded`.
+    /// The release's state: `deploying` or `blocked` until it ends; then `succeeded`, `failed` or
+    /// `superseded`.
     pub state: ReleaseState,
     /// The reason for the state, in one line; may be empty.
     pub message: String,
-    /// Whether it is about to be undone, because it is atomic and one of its jobs has failed.
+    /// Whether the cluster is about to undo this release, because `atomic` is set and one of its
+    /// jobs has failed.
     pub undoing: bool,
-    /// The number of the release that it undoes.
+    /// If this release is an undo, the number of the earlier release that it undoes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undoes: Option<u64>,
-    /// The number of its last undo, which may not have succeeded.
+    /// The number of the latest release that was made to undo this one. That undo may not have
+    /// succeeded; `undo_state` has its state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undone_by: Option<u64>,
-    /// The state of that release, while it is kept.
+    /// The state of the release `undone_by`, which undoes this one; absent if the cluster no longer
+    /// keeps that release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undo_state: Option<ReleaseState>,
-    /// Why it was not undone, although it is atomic and has failed; of an undo, why a job could not
-    /// return.
+    /// Why this release was not undone automatically, although `atomic` is set and it has failed.
+    /// If this release is itself an undo: why a job could not return to its earlier definition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undo_refusal: Option<String>,
-    /// The jobs that it has changed, and the unchanged ones that were not up yet.
+    /// The jobs that the release has changed, and the jobs that were submitted unchanged but were
+    /// not up yet at that time.
     pub jobs: Vec<ReleaseJobRow>,
-    /// The jobs that leave with it.
+    /// The jobs that the release stops instead of deploying.
     pub removals: Vec<RemovalRow>,
-    /// The number of its jobs that are left out, since the caller may not read them.
+    /// The number of the release's jobs that this response omits, because the caller may not read
+    /// them.
     pub hidden: u64,
 }
 
 open_enum! {
-    /// The state of a release. It is `blocked` while a job has failed or waits for an operator; a
-    /// retry can still make it succeed. It is `superseded` if a job was redefined before its end.
+    /// The state of a release, which is a submission of several jobs as one unit. It is `blocked`
+    /// while a job has failed or waits for an operator; a retry can still make it succeed. It is
+    /// `superseded` if one of its jobs got another definition before the release ended.
     ReleaseState {
         Deploying = "deploying",
         Blocked = "blocked",
@@ -146,7 +163,8 @@ open_enum! {
     }
 }
 
-/// A job of a release.
+/// One job of a release. A release is a submission of several jobs as one unit; undoing it returns
+/// the jobs to their earlier definitions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ReleaseJobRow {
     /// The job's name in the release's project.
@@ -154,23 +172,26 @@ pub struct ReleaseJobRow {
     /// The job's type; absent if it was deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub r#type: Option<String>,
-    /// The version to which an undo returns; absent if the job was new or stopped.
+    /// The job's version before the release, to which undoing the release returns the job; absent
+    /// if the job was new or stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<u64>,
-    /// The version that first had the definition which the release has given the job.
+    /// The job's version as a result of the release. If several versions have the definition that
+    /// the release submitted, this is the first of them.
     pub after: u64,
     /// The job's current version; absent if it was deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
-    /// Where the job stands with the release's definition.
+    /// How far the job has got with deploying the definition that the release submitted.
     pub state: ReleaseJobState,
-    /// Whether an undo has not returned it yet, since it keeps its routes until another job is up.
-    /// `version` is then still the one that is undone.
+    /// Whether an undo has postponed returning this job to its earlier definition, because the job
+    /// keeps its load balancer routes until another job is up. `version` is then still the version
+    /// that is being undone.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deferred: bool,
-    /// Healthy replicas with the release's definition.
+    /// The number of healthy replicas that run the definition that the release submitted.
     pub healthy_new: u32,
-    /// Healthy replicas with another definition.
+    /// The number of healthy replicas that run any other definition of the job.
     pub healthy_other: u32,
     /// What the job waits for, or why it has failed, in one line; may be empty.
     pub message: String,
@@ -180,9 +201,10 @@ pub struct ReleaseJobRow {
 }
 
 open_enum! {
-    /// Where a job stands with the definition of a release. A batch job is `up` once it has
-    /// completed. A job is `reverted` if it has gone back by itself, and `redefined` if a caller or
-    /// an undo has given it another definition.
+    /// How far a job has got with the definition that a release (a submission of several jobs) gave
+    /// it. `up` means that the definition is deployed, or for a batch job that it has completed. A
+    /// job is `reverted` if it has automatically returned to an earlier version, and `redefined` if
+    /// a caller or an undo of the release has given it another definition.
     ReleaseJobState {
         Up = "up",
         Deploying = "deploying",
@@ -193,24 +215,29 @@ open_enum! {
     }
 }
 
-/// A job that leaves with a release.
+/// A job that is stopped as part of a release, which is a submission of several jobs as one unit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RemovalRow {
     /// The job's name in the release's project.
     pub job: String,
     /// Whether the release has stopped the job.
     pub state: RemovalState,
-    /// Why it was stopped: `replaced` or `never_up`; or before its successors were up, for their
-    /// `port`, `volume`, `host_path`, `device`, `host_name`, `quota` or `capacity`.
+    /// Why the job was stopped. `replaced`: the release's other jobs are up. `never_up`: this job
+    /// had never been up. The values `port`, `volume`, `host_path`, `device`, `host_name`, `quota`
+    /// and `capacity` mean that it was stopped early, because a job of the release needed that
+    /// resource.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<String>,
-    /// The state in words, with the remedy for a removal that was left undone.
+    /// The state in words. If the release has ended and the job still runs, it also says what to
+    /// do.
     pub message: String,
 }
 
 open_enum! {
-    /// The state of a removal. It is `left_undone` if the release has ended and the job still runs,
-    /// and `cancelled` if the job was submitted again or stopped by other means, or after an undo.
+    /// Whether a release (a submission of several jobs) has stopped a job that it was asked to
+    /// stop. The state is `left_undone` if the release has ended and the job still runs. It is
+    /// `cancelled` if the job was submitted again or stopped by other means, or if the release was
+    /// undone.
     RemovalState {
         Pending = "pending",
         Stopped = "stopped",
@@ -219,7 +246,8 @@ open_enum! {
     }
 }
 
-/// A request to undo a release.
+/// A request to undo a release (a submission of several jobs): the jobs that it changed or stopped
+/// return to their earlier definitions, and the jobs that it added are stopped.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct UndoRequest {
@@ -229,39 +257,42 @@ pub struct UndoRequest {
     pub dry_run: bool,
 }
 
-/// What an undo has changed, or would change.
+/// What undoing a release (a submission of several jobs) has changed, or would change in a dry run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct UndoReply {
     /// The owning project.
     pub project: String,
     /// The number of the release that is undone.
     pub undoes: u64,
-    /// The number of the new release; absent in a dry run.
+    /// The number of the new release that carries out the undo; absent in a dry run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub release: Option<u64>,
     /// The jobs that return to an earlier version.
     pub returns: Vec<UndoReturn>,
-    /// The jobs that the release has added, which stop when the others are up.
+    /// The jobs that the undone release had added. They are stopped once the jobs that return to an
+    /// earlier version are up.
     pub stops: Vec<String>,
     /// The jobs that have their earlier definition already.
     pub unchanged: Vec<String>,
-    /// Warnings, for example about a secret that has changed since.
+    /// Warnings, for example about a secret that has changed since the undone release.
     pub warnings: Vec<String>,
-    /// What an undo does not return, in words: data and secrets.
+    /// A reminder for display that an undo does not restore data or secrets.
     pub note: String,
 }
 
-/// A job that returns to an earlier version.
+/// A job that returns to an earlier version because a release (a submission of several jobs) is
+/// undone.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct UndoReturn {
     /// The job's name in the release's project.
     pub job: String,
-    /// The job's type. A `batch` job gets its earlier definition without a run.
+    /// The job's type. A `batch` job gets its earlier definition back, but does not run again.
     pub r#type: String,
-    /// The version to which it returns.
+    /// The earlier version whose definition the job gets back.
     pub to: u64,
-    /// The new version, which has the definition of `to`; absent in a dry run, and if the job keeps
-    /// its routes until another one can take them.
+    /// The new version of the job, which has the same definition as the earlier version `to`.
+    /// Absent in a dry run, and if the return is postponed because the job keeps its load balancer
+    /// routes until another job can take them over.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
 }

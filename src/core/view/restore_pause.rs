@@ -5,10 +5,14 @@ use utoipa::ToSchema;
 
 use super::open_enum::open_enum;
 
-/// What restores have paused, until `POST /v1/snapshot/resume`.
+/// The work that is paused because a snapshot of the cluster's state was restored. A restore pauses
+/// work that affects outside systems, such as notifications and backups, since another cluster may
+/// still do it. `POST /v1/snapshot/resume` resumes the work.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RestorePauseStatus {
-    /// Whether the cluster is a rehearsal, in which a new agent resumes nothing.
+    /// Whether the snapshot was restored as a drill, with the parameter `rehearsal`. Alert
+    /// receivers then stay paused even when a new agent joins the cluster, which otherwise resumes
+    /// them.
     pub rehearsal: bool,
     /// The paused work, by kind; empty if nothing is paused.
     pub items: Vec<PausedWork>,
@@ -23,32 +27,37 @@ impl RestorePauseStatus {
     }
 }
 
-/// The paused work of one kind.
+/// One kind of work, such as backups, that is paused because a snapshot of the cluster's state was
+/// restored, with the names of the affected objects.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PausedWork {
     pub kind: PausedWorkKind,
-    /// The names of the paused objects; empty for a kind without names.
+    /// The names of the paused objects; empty for the kinds `certificates` and `exports`, which
+    /// have no named objects.
     pub names: Vec<String>,
-    /// The kind and its first names, in words.
+    /// A line for display that names the kind of work and the first few paused objects.
     pub message: String,
 }
 
 open_enum! {
-    /// A kind of work that acts on the outside.
+    /// A kind of work that affects systems outside the cluster, and that restoring a snapshot can
+    /// therefore pause. `receivers` send alert notifications, `pools` are node pools, `sources`
+    /// deploy from Git repositories, `certificates` are orders by ACME, and `exports` send out the
+    /// audit log and traces.
     PausedWorkKind {
-        /// Heartbeats too.
+        /// Notifications to alert receivers, including heartbeats.
         Receivers = "receivers",
         Backups = "backups",
         Pools = "pools",
-        /// With their previews and reports.
+        /// Deployments from Git repositories, with their previews and reports.
         Sources = "sources",
-        /// Their schedules, steps and notifications.
+        /// The schedules, steps and notifications of workflows.
         Workflows = "workflows",
         BatchJobs = "batch_jobs",
         ZkMigrations = "zk_migrations",
-        /// Orders by ACME, with their DNS records.
+        /// Orders of certificates by ACME, with their DNS records.
         Certificates = "certificates",
-        /// Of the audit log and of traces.
+        /// Exports of the audit log and of traces.
         Exports = "exports",
     }
 }

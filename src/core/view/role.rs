@@ -14,11 +14,12 @@ use crate::model::issuer::{AuthMethod, Issuer};
 pub struct RoleRow {
     /// The role's name.
     pub name: String,
-    /// Whether the role is one of the four that every cluster has.
+    /// Whether the role is one of the four predefined roles that every cluster has.
     pub built_in: bool,
     /// The permissions of the role, for example `write:job:web-*`.
     pub rules: Vec<String>,
-    /// The role's bindings that the caller may see.
+    /// The bindings that grant this role to users, groups, tokens and others, as far as the caller
+    /// may see them.
     pub bindings: Vec<BindingRow>,
 }
 
@@ -30,7 +31,7 @@ pub struct RoleRequest {
     pub rules: Vec<String>,
 }
 
-/// The holder of a role.
+/// A role binding: it grants a role to one holder, in one project or in the whole cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct BindingRow {
@@ -42,15 +43,16 @@ pub struct BindingRow {
     pub project: Option<String>,
 }
 
-/// The settings of an issuer: `url` for OpenID Connect, or `client_ca` for client certificates.
+/// The settings of an issuer, which is an external identity provider that the cluster trusts. Set
+/// `url` for OpenID Connect, or `client_ca` for client certificates.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct IssuerSettings {
-    /// The claim `iss` of the issuer's tokens.
+    /// The URL of the OpenID Connect provider, as in the claim `iss` of its tokens.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
-    /// The authorities of the issuer's web server (PEM) [default: those that a server's host
-    /// trusts].
+    /// The CA certificates (PEM) with which orch verifies the issuer's HTTPS server [default: those
+    /// that the host of the orch server trusts].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca: Option<String>,
     /// orch's client ID at the issuer, for logins.
@@ -62,7 +64,8 @@ pub struct IssuerSettings {
     /// The scopes that a login asks for beside `openid` [default: email, profile].
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub scopes: Vec<String>,
-    /// The claim `aud` of JWTs that programs send; absent: they are not accepted.
+    /// The value that the claim `aud` must have in a JWT of this issuer that a program sends to the
+    /// API. If absent, such JWTs are not accepted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub audience: Option<String>,
     /// The claim with the user's name [default: sub].
@@ -74,21 +77,24 @@ pub struct IssuerSettings {
     /// The separator of groups in a string claim [default: the string is one group].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub groups_separator: Option<String>,
-    /// Claims that each token must have, each with a pattern.
+    /// Claims that each of the issuer's tokens must have: a map from the claim's name to a pattern
+    /// that its value must match.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub require: BTreeMap<String, String>,
     /// How long a login is valid [default: 12h].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ttl: Option<String>,
-    /// The authorities that sign client certificates (PEM).
+    /// The CA certificates (PEM) that sign client certificates.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client_ca: Option<String>,
 }
 
-/// An issuer.
+/// An issuer: an external identity provider that the cluster trusts, either by OpenID Connect or as
+/// a CA of client certificates.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct IssuerRow {
-    /// The issuer's name in subjects.
+    /// The issuer's name, which role bindings use as ISSUER in `user:ISSUER/NAME` and
+    /// `group:ISSUER/NAME`.
     pub name: String,
     /// The issuer's settings.
     pub settings: IssuerSettings,
@@ -98,12 +104,12 @@ pub struct IssuerRow {
     pub changed_by: String,
 }
 
-/// The issuers that users can log in with.
+/// The issuers (OpenID Connect providers) that users can log in with.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LoginChoices {
     /// The names of the issuers.
     pub issuers: Vec<String>,
-    /// Whether this server has `/v1/login/device`.
+    /// Whether this server supports logins by the OAuth device flow, at `/v1/login/device`.
     #[serde(default)]
     pub device_flow: bool,
 }
@@ -112,7 +118,7 @@ pub struct LoginChoices {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LoginRequest {
-    /// The issuer.
+    /// The name of the issuer (OpenID Connect provider) to log in with.
     pub issuer: String,
     /// The URL to which the issuer redirects the browser.
     pub redirect_uri: String,
@@ -121,7 +127,7 @@ pub struct LoginRequest {
 /// A login that has begun.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LoginBegun {
-    /// The issuer's page, for a browser.
+    /// The URL of the identity provider's login page, which the user opens in a browser.
     pub url: String,
     /// A secret that the client keeps until it finishes the login.
     pub ticket: String,
@@ -137,7 +143,8 @@ pub struct LoginAnswer {
     pub redirect_uri: String,
     /// The ticket that was returned when the login began.
     pub ticket: String,
-    /// The query with which the browser came back, without `?`.
+    /// The query string of the URL to which the identity provider redirected the browser, without
+    /// the leading `?`.
     pub answer: String,
 }
 
@@ -147,7 +154,7 @@ pub struct LoginFinished {
     /// The login's token.
     #[serde(flatten)]
     pub created: TokenCreated,
-    /// The reason why the login may lack groups that the user has.
+    /// A warning that the login's token may lack some of the user's groups, with the reason.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
@@ -156,14 +163,14 @@ pub struct LoginFinished {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DeviceRequest {
-    /// The issuer.
+    /// The name of the issuer (OpenID Connect provider) to log in with.
     pub issuer: String,
 }
 
 /// A login that the user has to confirm with a browser on any machine.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeviceBegun {
-    /// The issuer's page.
+    /// The URL of the identity provider's page on which the user enters `user_code`.
     pub url: String,
     /// The code that the user enters on the issuer's page.
     pub user_code: String,
@@ -193,7 +200,7 @@ pub struct DevicePoll {
 pub struct DevicePending {
     /// Whether the client has to add 5 seconds to its interval.
     pub slow_down: bool,
-    /// The least interval in seconds from now on, if the issuer names one.
+    /// The minimum number of seconds between polls from now on, if the identity provider names one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub interval: Option<u64>,
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// A port of a job that is exposed through proxies.
+/// A route: a port of a job that is exposed through proxies, which are orch's load balancers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RouteRow {
     /// The job's project.
@@ -14,14 +14,18 @@ pub struct RouteRow {
     pub job: String,
     /// The port's name.
     pub port: String,
-    /// The `mode` of the job file, for example `http`.
+    /// How proxies handle the route's traffic: the value of the key `mode` in the job file, for
+    /// example `http`.
     pub mode: String,
-    /// The places where the port is exposed: a host name with a path, or `port 10000`.
+    /// Where clients reach the route on the proxies. Each entry is a host name with a path, or a
+    /// port of the proxies, written like `port 10000`.
     pub places: Vec<String>,
-    /// The URLs of the places that have a host name, by place, while a proxy serves them.
+    /// A map from each entry of `places` that has a host name to its URL. An entry is present only
+    /// while a proxy serves it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub urls: BTreeMap<String, String>,
-    /// The groups of proxies that serve the route, beside the proxies without a group.
+    /// The names of the groups of proxies that serve the route. Proxies that belong to no group
+    /// serve it too.
     pub groups: Vec<String>,
     /// The job-file keys of the rules that the route uses, for example `rate_limit`.
     pub rules: Vec<String>,

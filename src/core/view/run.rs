@@ -15,7 +15,7 @@ use crate::model::run::StepStatus;
 use crate::model::workflow::{GateCondition, ValueKind};
 use crate::open_enum::open_enum;
 
-/// A run in a list.
+/// A run, which is one numbered execution of a workflow, as it appears in a list.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RunRow {
     /// The owning project.
@@ -37,11 +37,12 @@ pub struct RunRow {
     /// A stable code for `message`, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
-    /// The text of `message` without the command that lets the run continue, if it ends with one.
+    /// A shorter form of `message`, for the case that `message` ends by suggesting a command with
+    /// which to continue the run: the same text without that command.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
-    /// The trigger that started the run: `hand`, `schedule`, `webhook`, `run`, `variable`,
-    /// `completed`, `failed`, `deployed`, `push` or `backfill`.
+    /// What started the run: `hand` (a manual request), `schedule`, `webhook`, `run` (another run),
+    /// `variable`, `completed`, `failed`, `deployed`, `push` (a Git commit) or `backfill`.
     pub trigger: String,
     /// The ID of the Git commit that the run is for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -55,7 +56,7 @@ pub struct RunRow {
     pub steps_ended: u32,
     /// The time when the run was created.
     pub created_at: Time,
-    /// The time when the run's first step could start.
+    /// The time when the run's first step was allowed to start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started_at: Option<Time>,
     /// The time when the run ended.
@@ -86,7 +87,7 @@ impl From<ModelRunStatus> for RunState {
     }
 }
 
-/// A run with its steps.
+/// A run, which is one numbered execution of a workflow, with its steps.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct RunStatus {
     /// The run's row in the list of runs.
@@ -104,11 +105,13 @@ pub struct RunStatus {
     /// The amounts that the run and its steps have spent, with their budgets.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub spending: Vec<Spending>,
-    /// The hash of the run's ledger so far.
+    /// The hash of the latest entry in the run's ledger, the hash-chained log of what has happened
+    /// in the run.
     pub ledger: String,
 }
 
-/// A step of a run.
+/// A step in a run of a workflow. A step with a `matrix` executes once for each combination of the
+/// matrix's values, and each such execution is called a cell. A step without a matrix has one cell.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct StepRow {
     /// The step's name.
@@ -122,19 +125,21 @@ pub struct StepRow {
     /// A stable code for `message`, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
-    /// The text of `message` without the command that lets the run continue, if it ends with one.
+    /// A shorter form of `message`, for the case that `message` ends by suggesting a command with
+    /// which to continue the run: the same text without that command.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
     /// The command that lets the step continue, if `message` suggests one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub command: Option<String>,
-    /// The text of `message` without the time until the next attempt; only while the step is
-    /// retrying.
+    /// Why the last attempt failed: the text of `message` without the time until the next attempt.
+    /// Present only while the step's state is `retrying`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_failure: Option<String>,
-    /// The steps that this one needs.
+    /// The names of the steps that this step depends on.
     pub needs: Vec<String>,
-    /// The values that an approval or signal must provide, with their types.
+    /// If the step waits for an approval or a signal: the names of the values that the approval or
+    /// signal must provide, each with its type.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub answers: BTreeMap<String, String>,
     /// The number of the step's cells; 1 without a matrix.
@@ -143,10 +148,10 @@ pub struct StepRow {
     pub cells_ended: u32,
     /// The number of cells that have failed.
     pub cells_failed: u32,
-    /// The step's cells; those that have not succeeded come first, and at most 200 are shown.
-    /// Without a matrix, the only one.
+    /// The step's cells, at most 200; those that have not succeeded come first. A step without a
+    /// matrix has exactly one.
     pub shown: Vec<CellRow>,
-    /// The time when the step first could start.
+    /// The time when the step was first allowed to start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started_at: Option<Time>,
     /// The time when the step ended.
@@ -155,7 +160,10 @@ pub struct StepRow {
 }
 
 open_enum! {
-    /// What a step of a workflow does.
+    /// What a step of a workflow does. `task` runs a container or process, `job` starts or deploys
+    /// another job, and `publish` sends a message to a topic. The others wait: `approve` for an
+    /// approval, `signal` for a signal sent through the API, `sleep` for a time, and `check` for a
+    /// condition.
     StepKind {
         Task = "task",
         Job = "job",
@@ -179,7 +187,8 @@ impl From<&GateCondition> for StepKind {
 }
 
 open_enum! {
-    /// The state of a step of a run, or of one cell of its matrix.
+    /// The state of a step in a run of a workflow, or of one cell: the step's execution for one
+    /// combination of the values in its `matrix`.
     StepRowState {
         Pending = "pending",
         Queued = "queued",
@@ -209,26 +218,28 @@ impl From<StepStatus> for StepRowState {
     }
 }
 
-/// A cell of a step.
+/// A cell: one execution of a workflow's step. A step with a `matrix` has a cell for each
+/// combination of the matrix's values; any other step has one cell.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct CellRow {
     /// The cell's number, from 0.
     pub cell: u32,
-    /// The values of the matrix.
+    /// The combination of matrix values that this cell runs with, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schema(value_type = Object)]
     pub matrix: BTreeMap<String, Value>,
-    /// The cell's state, as that of a step.
+    /// The cell's state, which has the same possible values as a step's state.
     pub state: StepRowState,
     /// The reason why the cell is in its state, or what it waits for; may be empty.
     pub message: String,
     /// A stable code for `message`, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
-    /// The text of `message` without the command that lets the run continue, if it ends with one.
+    /// A shorter form of `message`, for the case that `message` ends by suggesting a command with
+    /// which to continue the run: the same text without that command.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
-    /// The question that the cell asks while it runs.
+    /// The question that the cell's running task has asked, and for whose answer it waits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub question: Option<QuestionRow>,
     /// The number of the cell's last attempt; 0 before the first.
@@ -239,10 +250,11 @@ pub struct CellRow {
     /// The node of the last attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
-    /// The outcome of the cell's cache lookup, if its step has `cache`.
+    /// The outcome of looking for a cached result of the cell; only if its step has the key `cache`
+    /// in the job file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cache: Option<CacheStatus>,
-    /// The job or run that the cell has started.
+    /// The other job, or the run of another workflow, that the cell has started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,
     /// The cell's outputs, for later steps.
@@ -251,23 +263,26 @@ pub struct CellRow {
     pub outputs: BTreeMap<String, Value>,
 }
 
-/// The ledger of a run.
+/// The ledger of a workflow's run: a hash-chained log of what has happened in the run, and who
+/// caused it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Ledger {
     /// The entries, oldest first.
     pub entries: Vec<LedgerRow>,
     /// The hash of the last entry, which covers all before it.
     pub hash: String,
-    /// The server that answers.
+    /// The name of the server that sent this response.
     pub server: String,
 }
 
-/// An entry of a ledger.
+/// An entry in the ledger of a workflow's run, which is the hash-chained log of what has happened
+/// in the run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LedgerRow {
     /// The time of the entry.
     pub at: Time,
-    /// The step, with its cell; empty: the whole run.
+    /// The step that the entry is about, with the number of its matrix cell if it has one; absent
+    /// if the entry is about the whole run.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub step: String,
     /// The kind of the entry: what happened, in one word.
@@ -291,7 +306,8 @@ pub struct LedgerRow {
 pub struct StartRun {
     /// The workflow.
     pub job: String,
-    /// Whether cached steps run too, also those of the workflows that the run starts.
+    /// Whether to execute steps even if a cached result exists for them. This also applies to the
+    /// workflows that the run starts.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub no_cache: bool,
     /// Values for the workflow's inputs.
@@ -300,26 +316,27 @@ pub struct StartRun {
     pub inputs: BTreeMap<String, Value>,
 }
 
-/// A request to answer a gate of a run.
+/// A request to answer a gate: a step in a workflow's run that waits for an approval or a signal.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AnswerRequest {
-    /// The step.
+    /// The name of the step that waits for the answer.
     pub step: String,
-    /// Whether the run may continue.
+    /// True approves, so that the run continues; false rejects.
     pub yes: bool,
-    /// The values that the gate requires.
+    /// The values that the waiting step asks for, by name.
     #[serde(default)]
     #[schema(value_type = Object)]
     pub answers: BTreeMap<String, Value>,
 }
 
-/// An open question of a running step.
+/// A question that a running step of a workflow has asked, and that is not answered yet.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct QuestionRow {
-    /// The `step` to send with the answer: with a matrix, for example `test.2`.
+    /// The value to send as `step` in the request that answers the question. For a step with a
+    /// matrix, it includes the cell's number, for example `test.2`.
     pub step: String,
-    /// The name of the value in `answers`.
+    /// The question's name. The request that answers it uses this name as the key in its `answers`.
     pub name: String,
     /// The type of the answer's value.
     #[serde(rename = "type")]
@@ -360,18 +377,20 @@ impl From<ValueKind> for AnswerType {
 pub struct ControlRuns {
     /// The action: `pause`, `resume` or `cancel`.
     pub action: String,
-    /// Only the runs of this workflow; without it, those of all in the project.
+    /// Only the runs of this workflow. If absent, the runs of all workflows in the project.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,
-    /// The number of the only run of `job` to change.
+    /// Only the run with this number, of the workflow that `job` names.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<u32>,
-    /// Whether cleanup steps don't run, and those that do are stopped; only with `cancel`.
+    /// Whether to cancel without cleanup: the steps that would clean up after a cancellation are
+    /// not started, and are stopped if they already run. Only with the action `cancel`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub now: bool,
 }
 
-/// The reply to a call of a webhook that has started no run, because of `overlap: skip`.
+/// The reply to a webhook call that started no run, because the workflow has `overlap: skip` and an
+/// earlier run is still active.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RunSkipped {
     /// The run's state; always `skipped`.
@@ -398,7 +417,8 @@ pub struct RunsChanged {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RetryRequest {
-    /// The step from which to run again; without it, all steps that have failed.
+    /// The name of the step from which the run is repeated. If absent, all steps that have failed
+    /// run again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,
 }
@@ -426,7 +446,7 @@ pub struct ScheduleRow {
     pub next: Option<Time>,
     /// Whether the schedule is paused, so that it starts no runs.
     pub paused: bool,
-    /// The current or last backfill of the workflow.
+    /// The workflow's current or last backfill, which starts runs for scheduled times in the past.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backfill: Option<BackfillStatus>,
     /// The last run of the workflow.

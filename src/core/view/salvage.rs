@@ -4,21 +4,22 @@ use serde::Serialize;
 
 use super::time::Time;
 
-/// The state of a directory, as a snapshot.
+/// The cluster state that was read from a stopped server's data directory, as a snapshot.
 #[derive(Debug)]
 pub struct SalvagedSnapshot {
     /// The bytes of the snapshot's file.
     pub bytes: Vec<u8>,
-    /// How complete it is.
+    /// How complete the state in the snapshot is.
     pub report: SalvageReport,
 }
 
-/// How complete the state of a directory is.
+/// How complete the cluster state is that could be read from a stopped server's data directory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct SalvageReport {
-    /// What the directory has lost.
+    /// Which entries of the server's Raft log are lost.
     pub missing: MissingWrites,
-    /// The number of included entries that are not known to be committed.
+    /// The number of log entries that are included in the state, although they are not known to be
+    /// committed.
     pub unconfirmed_entries: u64,
     /// The other servers of the cluster, which may have later entries.
     pub other_servers: Vec<String>,
@@ -26,7 +27,7 @@ pub struct SalvageReport {
     pub damage: Vec<String>,
 }
 
-/// What a directory has lost of its own log.
+/// Which entries of a server's Raft log can no longer be read from its data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum MissingWrites {
@@ -36,33 +37,36 @@ pub enum MissingWrites {
     Entries {
         /// The first index that is not included.
         from: u64,
-        /// The number of lost entries; none if it is unknown, and may be 0.
+        /// The number of lost log entries; null if the number is unknown, in which case it is
+        /// possible that no entry is lost.
         count: Option<u64>,
     },
     /// No state can be read.
     Everything,
 }
 
-/// A recovery, whether it was made or only checked.
+/// The report of `orch server recover` on a stopped server's data directory, after a recovery or
+/// after only checking the directory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct RecoveryReport {
     /// The name of the server.
     pub server: String,
-    /// The index of its last entry.
+    /// The index of the last log entry that the recovered state includes.
     pub last_index: u64,
-    /// The time of that entry. Later writes are undone.
+    /// The time of the last included log entry. Writes after this time are lost by the recovery.
     pub last_at: Time,
-    /// How complete its state is.
+    /// How complete the cluster state is that could be read from the server's data directory.
     #[serde(flatten)]
     pub contents: SalvageReport,
-    /// None if nothing was changed.
+    /// The result of the recovery; null if the data directory was only checked, and not changed.
     pub recovered: Option<CompletedRecovery>,
 }
 
 /// The result of a recovery.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct CompletedRecovery {
-    /// The log index and the term from which the cluster continues.
+    /// The number that the recovered cluster continues from, both as its Raft log index and as its
+    /// term.
     pub number: u64,
     /// The directory with the old log and snapshots.
     pub kept_in: String,

@@ -20,39 +20,41 @@ pub struct SecretRow {
     pub written_at: Time,
     /// The caller that wrote the version.
     pub written_by: String,
-    /// The key of the keyring that has sealed the version.
+    /// The ID of the key, in the cluster's keyring, with which this version is encrypted.
     pub key: String,
-    /// Whether the cluster lacks the key that has sealed the version.
+    /// Whether the cluster lacks the key with which this version is encrypted, so that the value
+    /// can't be read.
     pub lost: bool,
     /// The jobs that use the secret; only for the newest version.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub jobs: Vec<String>,
 }
 
-/// The result of a write.
+/// The result of writing a secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SecretWritten {
-    /// The version that has the value.
+    /// The version of the secret that has the written value.
     pub version: u64,
     /// Whether the write has created a new version.
     pub changed: bool,
-    /// The jobs whose replicas are replaced.
+    /// The jobs whose replicas are replaced so that they get the new value.
     pub restarted: Vec<String>,
-    /// The jobs whose replicas get a signal.
+    /// The jobs whose replicas keep running, and get a signal such as SIGHUP because of the new
+    /// value.
     pub signalled: Vec<String>,
     /// The deployments that bring the value to jobs; absent if there are none.
     #[serde(default, skip_serializing_if = "ValueDeployments::is_empty")]
     pub deployments: ValueDeployments,
 }
 
-/// The result of replacing the key.
+/// The result of replacing the key with which the cluster encrypts secrets.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Rekeyed {
-    /// The new key.
+    /// The ID of the new key.
     pub key: String,
-    /// The number of versions that the new key has sealed.
+    /// The number of versions of secrets that were encrypted with the new key.
     pub versions: u64,
-    /// The secrets that no key opens.
+    /// The secrets that none of the cluster's keys can decrypt.
     pub lost: Vec<String>,
 }
 
@@ -87,7 +89,8 @@ pub struct OfSecret {
 pub struct WriteSecret {
     /// The secret's project [default: default].
     pub project: Option<String>,
-    /// Whether the response must have all `deployments`; 503 while they are not known yet.
+    /// Whether the response must list, in its field `deployments`, every deployment that brings the
+    /// new value to a job. If so, the status is 503 while those deployments are not known yet.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub deployments: bool,
 }
@@ -108,6 +111,7 @@ pub struct ReadSecret {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct Rekey {
-    /// Whether to discard the keys that no server has, and with them their secrets.
+    /// Whether to discard the encryption keys that no server has any more. The secrets that were
+    /// encrypted with those keys are discarded too.
     pub without_keyring: bool,
 }

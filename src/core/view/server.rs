@@ -32,8 +32,8 @@ pub struct ServerRow {
     pub reachable: bool,
     /// The server's version; absent if it is unreachable.
     pub version: Option<String>,
-    /// The newest log format that the server supports; absent if it is unreachable. The cluster
-    /// uses the newest format that all servers support.
+    /// The newest version of the Raft log's data format that the server supports; absent if it is
+    /// unreachable. The cluster uses the newest format that all servers support.
     #[serde(default)]
     pub format: Option<u32>,
     /// The address of the server's ZooKeeper endpoint, as `host:port`; absent if it has none or is
@@ -44,8 +44,9 @@ pub struct ServerRow {
     /// none or is unreachable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zk_tls_addr: Option<String>,
-    /// The milliseconds by which the server's clock is ahead of cluster time; negative: behind.
-    /// Absent if the server is unreachable, or of an older release.
+    /// The milliseconds by which the server's clock is ahead of cluster time, the common clock that
+    /// the leader keeps; negative if it is behind. Absent if the server is unreachable, or runs an
+    /// older release of orch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock_ahead_ms: Option<i64>,
     /// Why the server is failing although it runs; absent if no fault is known.
@@ -64,7 +65,8 @@ open_enum! {
     }
 }
 
-/// The last error of a controller: background work of a server, such as the renewal of certificates.
+/// The last error of a controller: background work of a server, such as the renewal of
+/// certificates.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ControllerErrorRow {
     /// The server's name.
@@ -77,20 +79,23 @@ pub struct ControllerErrorRow {
     pub message: String,
 }
 
-/// Cluster time, and what is wrong with it or with the clocks.
+/// Cluster time, with warnings about it and about the hosts' clocks. Cluster time is the common
+/// clock that the leader keeps, and hands over to the next leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TimeStatus {
     /// The time by which schedules, deadlines and tokens are measured.
     pub cluster_time: Time,
-    /// Warnings about clocks that differ from cluster time, and about an authority that is not
-    /// valid by the clock.
+    /// Warnings about clocks that differ from cluster time, and about a certificate authority (CA)
+    /// whose certificate is not valid at the time that the clock shows.
     pub warnings: Vec<TimeWarning>,
 }
 
-/// A problem caused by a wrong clock, or a number of servers other than `--expect`.
+/// A warning about a problem that a wrong clock causes, or that the cluster does not have the
+/// number of servers that the server flag `--expect` names.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TimeWarning {
-    /// The subject of the warning: `cluster time`, `clocks`, `authority` or `servers`.
+    /// What the warning is about: `cluster time`, `clocks`, `authority` (the certificate authority)
+    /// or `servers` (their number).
     pub subject: String,
     /// The problem in words.
     pub sentence: String,
@@ -98,13 +103,14 @@ pub struct TimeWarning {
     pub next_step: NextStep,
 }
 
-/// The result of setting cluster time.
+/// The result of setting cluster time, the common clock by which schedules, deadlines and tokens
+/// are measured.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SetTimeReply {
     /// Cluster time now.
     pub cluster_time: Time,
-    /// The milliseconds by which cluster time was moved; negative: back. 0: it was close to the
-    /// clocks.
+    /// The milliseconds by which cluster time was moved forward; negative if it was moved back. It
+    /// is 0 if cluster time was already close to the servers' clocks.
     pub moved_ms: i64,
 }
 
@@ -134,7 +140,7 @@ pub struct ChecksumReply {
     /// The checksum of the whole state, as 16 hexadecimal digits: equal on all servers at this
     /// index.
     pub checksum: String,
-    /// The log format that the cluster uses.
+    /// The version of the Raft log's data format that the cluster uses.
     #[serde(default)]
     pub format: u32,
 }
@@ -146,25 +152,27 @@ pub struct RestoreReply {
     pub bytes: u64,
     /// The index of the log entry that restored the snapshot.
     pub index: u64,
-    /// The secrets that no key of this cluster opens.
+    /// The restored secrets that none of this cluster's keys can decrypt.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost_secrets: Vec<String>,
-    /// The pushed images that no server is known to have, as `PROJECT/NAME (DIGEST)`. Snapshots
-    /// have none.
+    /// The container images that have to be pushed to the cluster again, as `PROJECT/NAME
+    /// (DIGEST)`. No server is known to have them, and a snapshot does not contain images.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub images_to_push: Vec<String>,
     /// The number of ZooKeeper sessions that the restore has ended; absent if the znodes are
     /// unchanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zk_sessions_ended: Option<u64>,
-    /// The number of sessions that continue, because the znodes are unchanged.
+    /// The number of ZooKeeper sessions that continue, because the restore has changed no znode.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zk_sessions_kept: Option<u64>,
-    /// The number of ended sessions that block new ephemeral znodes beside their own, until their
-    /// clients know that they have ended.
+    /// The number of ZooKeeper sessions that the restore has ended, but whose clients may not know
+    /// that yet. Until such a client reconnects or times out, no ephemeral znode can be created
+    /// under the same parent as one of its session's ephemeral znodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zk_sessions_revoked: Option<u64>,
-    /// Warnings about topics that the restore has left as they are, although the snapshot differs.
+    /// Warnings about topics (message queues) that the restore has left unchanged, although they
+    /// are different in the snapshot.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
     /// What is paused after the restore.
@@ -175,7 +183,7 @@ pub struct RestoreReply {
 /// Ends the line of `orch version` if the program can't be a server.
 pub const CLIENT_ONLY: &str = "(command line only)";
 
-/// The program of a server.
+/// The orch executable that a server runs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ProgramReply {
     /// The server that responded.
@@ -184,7 +192,8 @@ pub struct ProgramReply {
     pub version: String,
     /// The SHA-256 of the program that the server runs.
     pub sha256: String,
-    /// The architecture of that program, such as `x86_64` or `aarch64`. Releases up to 0.4.0 send none.
+    /// The architecture of that program, such as `x86_64` or `aarch64`. Releases up to 0.4.0 send
+    /// none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub architecture: Option<String>,
     /// An identifier that changes with every start of the server.
@@ -193,7 +202,8 @@ pub struct ProgramReply {
     pub ready: bool,
 }
 
-/// A program that a server has received and tried.
+/// An orch executable that was uploaded to a server for an upgrade, and that the server has run
+/// once as a test.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ProgramReceived {
     /// The version that the program prints.
@@ -202,7 +212,7 @@ pub struct ProgramReceived {
     pub sha256: String,
 }
 
-/// A request to restart a server with the program that it has received.
+/// A request to restart a server with the orch executable that was uploaded to it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StartProgram {

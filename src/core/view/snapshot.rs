@@ -14,7 +14,7 @@ pub struct SnapshotSummary {
     pub index: u64,
     /// The time when the last log entry was applied.
     pub at: Time,
-    /// The project, if the snapshot has nothing else.
+    /// The project, if this is a snapshot of one project instead of the whole cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
     /// Number of jobs.
@@ -42,30 +42,32 @@ pub struct SnapshotSummary {
 /// The ZooKeeper data in a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedZkSummary {
-    /// Number of znodes; none while a migration had no complete copy.
+    /// The number of znodes; null if the snapshot was saved while a migration from ZooKeeper had
+    /// not yet copied the whole tree.
     pub znodes: Option<u64>,
     /// The digest of the znodes, as `orch zk stat` shows it.
     pub digest: Option<String>,
-    /// The migration that kept the ZooKeeper endpoint closed, if one did.
+    /// The migration from ZooKeeper because of which orch did not accept ZooKeeper clients when the
+    /// snapshot was saved, if there was one.
     pub migration: Option<SavedMigration>,
 }
 
-/// A migration in a snapshot.
+/// A migration from a ZooKeeper ensemble to orch, as recorded in a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedMigration {
     pub name: String,
     /// The migration's phase, in words.
     pub phase: String,
-    /// The migration's ensemble.
+    /// The ZooKeeper ensemble from which the migration copies.
     pub source: String,
 }
 
-/// What a restore would do, apart from ZooKeeper's tree.
+/// What restoring a snapshot of the cluster's state would do. Changes of znodes are not covered.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, utoipa::ToSchema)]
 pub struct RestorePlan {
     /// Warnings about what the restore would lose or repeat, as sentences.
     pub warnings: Vec<String>,
-    /// The number of topics that stay as they are now.
+    /// The number of existing topics (message queues) that the restore would leave unchanged.
     pub topics_kept: u64,
     /// What is paused after the restore.
     #[serde(default, skip_serializing_if = "RestorePauseStatus::is_empty")]

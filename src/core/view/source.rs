@@ -9,16 +9,18 @@ use super::time::Time;
 use crate::model::source::{ItemKey, SourceCommit, SyncProblem, SyncState};
 use crate::open_enum::open_enum;
 
-/// The settings of a source. What is left out gets its default.
+/// The settings of a source: a Git repository that orch polls, and whose job files it applies to a
+/// project (GitOps). Applying a commit is called a sync. An omitted setting gets its default.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PutSource {
     /// The URL of the repository: HTTPS, HTTP or SSH, without a password.
     pub git: String,
-    /// The Git reference: a branch, a tag or a full name [default: HEAD, or that of `after`].
+    /// The Git reference to follow: a branch, a tag or a full ref name. The default is HEAD, or if
+    /// `after` names another source, the reference of that source.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub r#ref: Option<String>,
-    /// The directory with the files [default: the whole repository].
+    /// The directory in the repository that has the files to apply [default: the whole repository].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
     /// The interval of polls [default: 1m].
@@ -36,49 +38,63 @@ pub struct PutSource {
     /// The CA certificates of the Git server, in PEM.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca: Option<String>,
-    /// The text of an SSH allowed signers file; other commits are refused.
+    /// The text of an SSH allowed signers file. If set, a commit is refused unless it is signed by
+    /// one of the keys in that text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signed_by: Option<String>,
-    /// Another source, as `NAME` or `PROJECT/NAME`; only commits that it has run healthy are taken.
+    /// Another source, such as that of a staging project, as `NAME` or `PROJECT/NAME`. If set, this
+    /// source applies only commits that the other source has deployed and that were healthy there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
-    /// How long a commit must have been healthy in the source `after` [default: 0s].
+    /// How long a commit must have been healthy in the other source that `after` names, before this
+    /// source applies it [default: 0s].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub soak: Option<String>,
-    /// The name of the secret with the URL that results are posted to.
+    /// The name of a secret that contains a URL. The result of each sync is posted to that URL as
+    /// JSON.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub notify: Option<String>,
-    /// Whether to allow a server's loopback interface; implied if `git` names it.
+    /// Whether the source may connect to loopback addresses of an orch server's host. This is
+    /// implied if the repository URL in `git` has such an address.
     #[serde(default)]
     pub local: bool,
-    /// How long a sync waits for the batch jobs and runs that it would stop [default: 1h].
+    /// How long a sync waits for running batch jobs and workflow runs to end, before it stops them
+    /// in order to replace or remove their jobs [default: 1h].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grace: Option<String>,
-    /// Whether the names of each Compose application's jobs, volumes and networks begin with the
-    /// application's name.
+    /// Whether each directory with a Compose file is a separate application, whose name is put
+    /// before the names of its jobs, volumes and networks. Otherwise all Compose files form one
+    /// application.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub separate: bool,
-    /// The settings of previews, which give each matching branch a project of its own.
+    /// The settings of previews. A preview deploys a branch whose name matches a pattern into a
+    /// temporary project of its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previews: Option<PreviewSettings>,
 }
 
-/// A request for a sync.
+/// A request for a sync: that a source (a Git repository from which orch deploys) applies a commit
+/// now.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SyncSource {
-    /// The prefix that the ID of the commit to apply must have.
+    /// A commit ID, or its first characters. If given, the commit is applied only if its ID begins
+    /// with this text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<String>,
-    /// Whether to prune, however much would be removed.
+    /// Whether to stop the jobs and remove the other objects that are no longer in the repository,
+    /// regardless of how many they are.
     #[serde(default)]
     pub prune: bool,
-    /// Whether a source with `separate` may give jobs empty volumes in place of those with data.
+    /// Whether to apply the commit even if jobs then get new, empty volumes in place of volumes
+    /// with data, as after renaming a directory. Only a source with the setting `separate` needs
+    /// this confirmation.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accept_empty: bool,
 }
 
-/// A request to suspend a source.
+/// A request to suspend a source (a Git repository from which orch deploys), so that it applies no
+/// commits and does not undo manual changes.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SuspendSource {
@@ -87,22 +103,27 @@ pub struct SuspendSource {
     pub r#for: Option<String>,
 }
 
-/// A request to roll a source back.
+/// A request to return a source (a Git repository from which orch deploys) to a commit that it
+/// applied earlier.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RollbackSource {
-    /// The start of the ID of an applied commit [default: the previous healthy release].
+    /// The ID, or its first characters, of the earlier applied commit to return to [default: the
+    /// last earlier commit that was healthy].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<String>,
-    /// Whether to prune what that commit does not have, however much would be removed.
+    /// Whether to stop the jobs and remove the other objects that the earlier commit does not
+    /// define, regardless of how many they are.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub prune: bool,
-    /// Whether a source with `separate` may give jobs empty volumes in place of those with data.
+    /// Whether to apply the commit even if jobs then get new, empty volumes in place of volumes
+    /// with data, as after renaming a directory. Only a source with the setting `separate` needs
+    /// this confirmation.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accept_empty: bool,
 }
 
-/// A commit.
+/// A Git commit.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct CommitRow {
     /// The commit's full ID.
@@ -111,12 +132,14 @@ pub struct CommitRow {
     pub author: String,
     /// The first line of the commit's message.
     pub subject: String,
-    /// The principal whose signature was verified.
+    /// The signer's name (principal) in the SSH allowed signers file, if the commit's signature was
+    /// verified.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signer: Option<String>,
 }
 
-/// A source in a list.
+/// A source, as it appears in a list. A source is a Git repository that orch polls, and whose job
+/// files it applies to a project (GitOps). Applying a commit is called a sync.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SourceRow {
     /// The owning project.
@@ -133,7 +156,9 @@ pub struct SourceRow {
     pub state: SourceRowState,
     /// The reason for the state, and what to do.
     pub message: String,
-    /// Whether `target` is applied and its work has succeeded, without drift, reverts or blocked pruning.
+    /// Whether the cluster matches the commit that the source should run (`target`). That means
+    /// that the commit is applied, its batch jobs and workflow runs have succeeded, nothing was
+    /// changed by hand or reverted, and no removal waits for a confirmation.
     pub in_sync: bool,
     /// The health of the source's jobs and runs: `healthy`, `progressing` or `degraded`; `unknown`
     /// before the first sync.
@@ -153,20 +178,26 @@ pub struct SourceRow {
     pub last_sync: u64,
     /// Whether a requested sync or rollback has yet to end.
     pub requested: bool,
-    /// Why the last request has ended without a sync.
+    /// Why the last request for a sync or rollback has ended without a sync.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub declined: Option<String>,
-    /// Whether batch jobs or runs of `commit` are under way, other than at a gate.
+    /// Whether batch jobs or workflow runs of the last applied commit are in progress. A run that
+    /// waits at a gate, such as an approval step, does not count.
     #[serde(default)]
     pub working: bool,
-    /// Why a batch job or the pipeline of `commit` has failed.
+    /// Why a batch job of the last applied commit, or a workflow run that this commit started, has
+    /// failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub work_error: Option<String>,
 }
 
 open_enum! {
-    /// The state of a source or a preview. Only a preview without a source is `waiting`, `refused`
-    /// or `ended`.
+    /// The state of a source (a Git repository from which orch deploys), or of a preview (a
+    /// temporary deployment of one branch). `out_of_sync`: a commit has yet to be requested or
+    /// promoted. `drifted`: something was changed by hand. `held`: the source was rolled back.
+    /// `blocked`: removing what has left the repository needs a confirmation. `unreachable`: the
+    /// Git server fails, or lacks the ref. `waiting`, `refused` and `ended` occur only for a branch
+    /// whose preview does not exist at present.
     SourceRowState {
         Pending = "pending",
         Syncing = "syncing",
@@ -186,7 +217,9 @@ open_enum! {
     }
 }
 
-/// A source with what it owns, and its history.
+/// A source, with the objects that it manages and its history. A source is a Git repository that
+/// orch polls, and whose job files it applies to a project (GitOps). Applying a commit is called a
+/// sync.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SourceStatus {
     /// The source's row in the list of sources.
@@ -194,10 +227,11 @@ pub struct SourceStatus {
     pub row: SourceRow,
     /// The source's settings.
     pub settings: PutSource,
-    /// The caller that has last put the source, and whose permissions it can't exceed.
+    /// The caller that last wrote the source's settings. The source never has more permissions than
+    /// this caller had.
     pub put_by: String,
-    /// A warning about the access that `put_by` has lost since it put the source, if the source is
-    /// not suspended for that.
+    /// A warning that the caller who last wrote the source's settings (`put_by`) has lost access
+    /// since then. Absent if the source was suspended because of that loss.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub put_by_warning: Option<String>,
     /// The roles that are bound to the source.
@@ -209,29 +243,33 @@ pub struct SourceStatus {
     /// The end of the suspension, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub suspended_until: Option<Time>,
-    /// The time since which `commit` is healthy.
+    /// The time since which the last applied commit has been healthy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub healthy_since: Option<Time>,
-    /// Why the last result was not delivered.
+    /// Why the last result of a sync could not be posted to the URL of the setting `notify`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub notify_error: Option<String>,
-    /// The reasons why `target` is refused.
+    /// The reasons why the commit that the source should run (`target`) can't be applied, such as
+    /// errors in its files.
     pub problems: Vec<SourceProblem>,
-    /// The items that the source owns.
+    /// The jobs, variables, policies and alert rules that the source manages.
     pub items: Vec<SourceItemRow>,
     /// The source's syncs, newest first.
     pub history: Vec<SyncRow>,
-    /// The branches that match the source's pattern of previews.
+    /// The source's previews: the branches that match its pattern for previews, and so get a
+    /// temporary project of their own.
     pub previews: Vec<PreviewRow>,
-    /// The reason why `previews` is outdated or incomplete.
+    /// The reason why the list of branches in `previews` is outdated or incomplete.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previews_error: Option<String>,
-    /// The source whose preview this one is, as `PROJECT/NAME`.
+    /// If this source deploys the preview of a branch: the source that created the preview, as
+    /// `PROJECT/NAME`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub preview_of: Option<String>,
 }
 
-/// Something that a source owns.
+/// A job, variable, policy or set of alert rules that is managed by a source, a Git repository from
+/// which orch deploys.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SourceItemRow {
     /// The kind of the item.
@@ -252,7 +290,8 @@ pub struct SourceItemRow {
 }
 
 open_enum! {
-    /// The kind of an item that a source declares.
+    /// The kind of an object that is defined in a source, a Git repository from which orch deploys.
+    /// `rules` are alert rules.
     SourceItemKind {
         Job = "job",
         Variable = "variable",
@@ -273,7 +312,9 @@ impl From<&ItemKey> for SourceItemKind {
 }
 
 open_enum! {
-    /// Whether an item of a source is as its repository declares it.
+    /// Whether an object is as it is defined in its source, the Git repository from which orch
+    /// deploys it. `drifted`: it was changed by hand. `reverted`: its deployment was reverted.
+    /// `orphaned`: it is no longer in the repository.
     SourceItemState {
         Synced = "synced",
         /// It was changed outside of the source.
@@ -284,7 +325,7 @@ open_enum! {
     }
 }
 
-/// Why a commit is refused.
+/// A reason why a commit of a Git repository can't be applied, such as an error in a job file.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SourceProblem {
     /// The path in the repository; empty if it concerns no file.
@@ -299,19 +340,22 @@ pub struct SourceProblem {
     pub text: String,
 }
 
-/// One attempt to apply a commit.
+/// A sync: one attempt to apply a commit of a source, which is a Git repository from which orch
+/// deploys.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SyncRow {
     /// The sync's number, from 1.
     pub number: u64,
     /// The commit.
     pub commit: CommitRow,
-    /// The cause of the sync: `commit`, `drift`, `request` or `rollback`.
+    /// The cause of the sync: `commit` (a new commit), `drift` (a change by hand that is undone),
+    /// `request` or `rollback`.
     pub cause: String,
     /// The caller that has asked for the sync.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
-    /// The sync's state; `blocked`: applied without pruning.
+    /// The sync's state. `blocked` means that the commit is applied, but removing what has left the
+    /// repository needs a confirmation.
     pub state: SyncRowState,
     /// The time of the last change of the sync's state.
     pub at: Time,
@@ -326,7 +370,9 @@ pub struct SyncRow {
 }
 
 open_enum! {
-    /// The state of one sync of a source.
+    /// The state of a sync, which is one attempt to apply a commit of a Git repository. `blocked`
+    /// means that the commit is applied, but removing what has left the repository needs a
+    /// confirmation.
     SyncRowState {
         Running = "running",
         Applied = "applied",
@@ -349,14 +395,16 @@ impl From<SyncState> for SyncRowState {
     }
 }
 
-/// What a requested sync would change.
+/// What would change if a source (a Git repository from which orch deploys) were asked to sync,
+/// that is to apply its commit, now.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SourceDiff {
     /// The commit that the sync would apply.
     pub commit: CommitRow,
     /// The changes, in their order.
     pub items: Vec<SourceDiffRow>,
-    /// Whether pruning needs a confirmation.
+    /// Whether so much has left the repository that removing it from the cluster needs a
+    /// confirmation: a sync request with `prune`.
     pub blocked: bool,
     /// The reasons why the commit would be refused.
     pub problems: Vec<SourceProblem>,
@@ -364,26 +412,29 @@ pub struct SourceDiff {
     pub warnings: Vec<String>,
 }
 
-/// One change of a sync.
+/// A change to one object, such as a job, that a sync would make. A sync applies a commit of a Git
+/// repository to a project.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SourceDiffRow {
     /// The kind of the item.
     pub kind: SourceItemKind,
     /// The item's name.
     pub name: String,
-    /// The action on the item: `create`, `update`, `start`, `adopt` (it exists as defined),
-    /// `prune`, or `orphan` (it is no longer in the repository, and stays).
+    /// What the sync does with the object: `create`, `update`, `start`, `adopt` (it already exists
+    /// as defined, and is managed from the repository from now on), `prune` (it has left the
+    /// repository, and is stopped or removed), or `orphan` (it has left the repository, but stays).
     pub action: String,
     /// The file that defines the item; empty if none does.
     pub file: String,
     /// The caller whose change by hand the sync undoes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changed_by: Option<String>,
-    /// The changed fields, if the caller may read this kind.
+    /// The fields that would change; only if the caller may read objects of this kind.
     pub changes: Vec<FieldChange>,
 }
 
-/// The source that owns a job.
+/// The source that manages a job. A source is a Git repository that orch polls, and whose job files
+/// it applies (GitOps).
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JobSource {
     /// The source's name in the job's project.
@@ -391,7 +442,8 @@ pub struct JobSource {
     /// The commit that has last changed the job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<CommitRow>,
-    /// Whether the source undoes a change by hand now.
+    /// Whether the source would currently undo a manual change of the job, by applying the
+    /// repository's definition again.
     pub undoes_changes: bool,
     /// A warning about what happens to a change by hand.
     pub warning: String,

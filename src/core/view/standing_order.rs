@@ -3,20 +3,23 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// A setting that goes on acting for its author, such as a backup, a receiver or a webhook.
+/// A standing order: a setting that keeps acting on behalf of the caller that wrote it, its author.
+/// Examples are a scheduled backup, an alert receiver and a webhook.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StandingOrderRow {
     /// The order's kind and name, in words.
     pub order: String,
     /// The order's project; none if it belongs to the cluster.
     pub project: Option<String>,
-    /// The order's author; none if it was put before release 0.5.0, or without a token.
+    /// The caller that wrote the setting; null if it was written before orch 0.5.0, or without a
+    /// token.
     pub author: Option<String>,
-    /// What the author has lost since, in words.
+    /// The access that the author has lost since writing the setting, in words; null if there is no
+    /// such loss.
     pub loss: Option<String>,
-    /// Whether that loss suspends the order.
+    /// Whether the order is suspended because its author has lost access.
     pub suspended: bool,
-    /// The command that makes its caller the order's author.
+    /// A command with which to take the order over: the caller that runs it becomes the new author.
     pub takeover: String,
 }
 

@@ -7,46 +7,51 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::time::Time;
 
-/// A topic. A project with a grant sees only its own grant and subscriptions.
+/// A topic: a message queue that belongs to one project, which can grant other projects access.
+/// Such another project sees only its own grant and subscriptions here.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct TopicRow {
     /// The owning project.
     pub project: String,
     /// The topic's name in its project.
     pub name: String,
-    /// The patterns of the topic's subjects.
+    /// The patterns of the subjects (message addresses, as in NATS) whose messages the topic
+    /// stores.
     pub subjects: Vec<String>,
     /// The number of stored messages.
     pub messages: u64,
-    /// The bytes that the stored messages count for `size`.
+    /// The size of the stored messages in bytes, as counted against the topic's limit `size`.
     pub bytes: u64,
-    /// The maximum of `bytes`.
+    /// The configured limit for the size of the stored messages, in bytes.
     pub size: u64,
-    /// The effective limit, if the topic would refuse messages before it reaches `size`. Only for
-    /// the owner.
+    /// A lower limit that applies in practice, if the topic would refuse messages before it reaches
+    /// its configured `size`. Shown only to the project that owns the topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<TopicBound>,
     /// The age at which messages expire; none: never.
     pub keep: Option<String>,
     /// The behaviour of a full topic: `reject` or `drop-oldest`.
     pub on_full: String,
-    /// The retention policy: `limits`, `work-queue` or `interest`.
+    /// When messages are removed. `limits`: only by age and size. `work-queue`: also once all
+    /// subscriptions have acknowledged them. `interest`: like `work-queue`, and messages that match
+    /// no subscription are not stored.
     pub retention: String,
     /// The last sequence number that was assigned.
     pub last_seq: u64,
     /// Messages that expired or were dropped before a subscription had acknowledged them.
     pub dropped: u64,
-    /// Messages that were refused, or whose outcome is unknown.
+    /// The number of attempts to publish a message that were refused, or whose outcome is unknown.
     #[serde(default)]
     pub refused: u64,
     /// The time, publisher and reason of the last refusal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_refusal: Option<String>,
-    /// The number of messages that were not stored, as no subscription took them; only with the
-    /// retention `interest`.
+    /// The number of messages that were not stored because they matched no subscription; only with
+    /// the retention policy `interest`.
     #[serde(default)]
     pub skipped: u64,
-    /// The rights of other projects.
+    /// The rights that other projects have on the topic, by project: `publish`, `subscribe` or
+    /// both.
     pub grants: BTreeMap<String, Vec<String>>,
     /// The subscriptions, ordered by project and name.
     pub subscriptions: Vec<SubscriptionRow>,
@@ -54,29 +59,32 @@ pub struct TopicRow {
     pub warnings: Vec<String>,
 }
 
-/// The size that a topic can reach as things are now.
+/// The size that a topic (a message queue) can currently reach, if another limit, such as a quota,
+/// is lower than its configured size.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct TopicBound {
-    /// The maximum of the topic's `bytes`.
+    /// The size in bytes that the topic's stored messages can reach.
     pub bytes: u64,
     /// The limit that sets this maximum, in words.
     pub set_by: String,
 }
 
-/// The cluster's limit for messages, in bytes.
+/// The cluster-wide limit for the size of the messages in all topics (message queues), in bytes.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct MessageLimitRow {
     /// The limit.
     pub size: u64,
     /// The bytes that all projects use.
     pub used: u64,
-    /// The use from which a project gets only its share.
+    /// The total usage in bytes from which the cluster counts as nearly full. From then on, a
+    /// project can add messages only while it uses less than `share`.
     pub nearly_full: u64,
-    /// The share of each project.
+    /// The bytes that each project may use even when the cluster is nearly full.
     pub share: u64,
 }
 
-/// A new limit of the cluster for messages.
+/// A request to change the cluster-wide limit for the size of the messages in all topics (message
+/// queues).
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct MessageLimitSettings {
@@ -84,30 +92,34 @@ pub struct MessageLimitSettings {
     pub size: String,
 }
 
-/// A subscription of a topic.
+/// A subscription of a topic (a message queue). It gets each message at least once, and its
+/// consumers share the work. A message that can't be processed is set aside as a dead letter.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct SubscriptionRow {
     /// The project that consumes.
     pub project: String,
     /// The subscription's name in its project.
     pub name: String,
-    /// Patterns of subjects; empty: all.
+    /// The patterns of the subjects whose messages the subscription gets; empty if it gets all
+    /// messages.
     pub filters: Vec<String>,
     /// The time that a consumer has to acknowledge a delivery.
     pub ack_wait: String,
     /// Deliveries before a message becomes a dead letter; none: unlimited.
     pub max_deliver: Option<u32>,
-    /// Messages that are neither acknowledged nor dead.
+    /// The number of messages that are not acknowledged yet, without dead letters.
     pub backlog: u64,
-    /// The part of the backlog that consumers have.
+    /// The number of messages in the backlog that were delivered to a consumer, and await its
+    /// acknowledgement.
     pub in_flight: u64,
-    /// The part of the backlog that waits for its delay.
+    /// The number of messages in the backlog that can't be delivered until their delay has passed.
     pub delayed: u64,
     /// Messages acknowledged so far.
     pub acked: u64,
     /// The number of dead letters.
     pub dead: u64,
-    /// How long the oldest message has been due.
+    /// The seconds for which the oldest unacknowledged message has been due for delivery; 0 if no
+    /// message is due.
     pub oldest_seconds: u64,
 }
 
@@ -121,12 +133,13 @@ pub struct TopicSettings {
     pub size: Option<String>,
     /// The behaviour of a full topic: `reject` or `drop-oldest` [default: reject].
     pub on_full: Option<String>,
-    /// The retention policy: `limits`; `work-queue` removes acknowledged messages, `interest` also
-    /// those that no subscription takes [default: limits].
+    /// When messages are removed. `limits`: only by age and size. `work-queue`: also once all
+    /// subscriptions have acknowledged them. `interest`: like `work-queue`, and messages that match
+    /// no subscription are not stored [default: limits].
     pub retention: Option<String>,
 }
 
-/// Rights of another project, to add or to revoke.
+/// The rights of another project on a topic (a message queue), to be granted or revoked.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TopicGrant {
@@ -143,7 +156,7 @@ pub struct SubscriptionSettings {
     /// The position at which the subscription starts: `first`, `new` or a sequence number
     /// [default: first].
     pub start: Option<String>,
-    /// Patterns of subjects [default: all].
+    /// The patterns of the subjects whose messages the subscription gets [default: all].
     pub filters: Option<Vec<String>>,
     /// The time that a consumer has to acknowledge a delivery [default: 30s].
     pub ack_wait: Option<String>,
@@ -159,7 +172,8 @@ pub struct NewMessage {
     pub body: Option<String>,
     /// The body as any bytes in Base64, instead of `body`.
     pub body_base64: Option<String>,
-    /// One of the topic's subjects [default: its first].
+    /// The message's subject (its address, as in NATS), which must be one of the topic's subjects
+    /// [default: the topic's first subject].
     pub subject: Option<String>,
     /// The ordering key: messages with the same key are delivered one at a time, in order.
     pub key: Option<String>,
@@ -179,16 +193,18 @@ pub struct PublishRequest {
     pub messages: Vec<NewMessage>,
 }
 
-/// A message that is on disk on a majority.
+/// The confirmation of a published message, which is now on disk on a majority of the servers.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct PublishRow {
     /// The message's sequence number.
     pub seq: u64,
-    /// Whether the message was dropped for its ID; `seq` is then that of the first one.
+    /// Whether the message was dropped because a recent message had the same `id`. If so, `seq` is
+    /// the sequence number of that earlier message.
     pub duplicate: bool,
 }
 
-/// A stored message.
+/// A message that is stored in a topic. It is a dead letter if a subscription has stopped
+/// delivering it, because no consumer processed it.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct MessageRow {
     /// The message's sequence number.
@@ -199,10 +215,11 @@ pub struct MessageRow {
     pub from: String,
     /// The message's subject.
     pub subject: String,
-    /// The message's key.
+    /// The message's ordering key: messages with the same key are delivered one at a time, in
+    /// order.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
-    /// The message's ID.
+    /// The ID that the publisher gave the message for deduplication.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
     /// The values of each header.
@@ -213,16 +230,19 @@ pub struct MessageRow {
     /// The body in Base64, if it is not UTF-8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub body_base64: Option<String>,
-    /// The receipt of a delivery, which identifies it to `settle`.
+    /// An identifier of this delivery. The consumer sends it back in a `settle` request, to
+    /// acknowledge or reject the message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub receipt: Option<String>,
     /// The number of times that the message was delivered; only for a delivery or dead letter.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deliveries: Option<u32>,
-    /// The cause of a dead letter: `timeout`, `nack` or `term`.
+    /// Why the message became a dead letter: `timeout` (its last delivery was not acknowledged in
+    /// time), `nack` (the consumer rejected its last delivery) or `term` (the consumer asked for no
+    /// further deliveries).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<String>,
-    /// The consumer's text for a dead letter.
+    /// For a dead letter, the explanation that the consumer gave when it rejected the message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }
@@ -232,11 +252,12 @@ pub struct MessageRow {
 pub struct MessageList {
     /// The messages, oldest first; empty at the end.
     pub items: Vec<MessageRow>,
-    /// The `from` of the next request.
+    /// The sequence number to pass as the parameter `from` in order to read the following messages.
     pub next: u64,
 }
 
-/// A request for deliveries.
+/// A consumer's request for the next messages of a subscription. Each message that it is handed is
+/// called a delivery.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct PullMessages {
@@ -246,29 +267,36 @@ pub struct PullMessages {
     pub wait: Option<String>,
 }
 
-/// A consumer's answer to a delivery.
+/// A consumer's acknowledgement or rejection of one message that a subscription has delivered to
+/// it.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct DeliveryAnswer {
-    /// The receipt of the delivery.
+    /// The `receipt` that came with the delivered message.
     pub receipt: String,
-    /// The answer: `ack`, `nack`, `extend`, `term` or `release`.
+    /// What to do with the message. `ack`: it was processed. `nack`: processing failed, so deliver
+    /// it again. `extend`: allow more time to acknowledge it. `term`: make it a dead letter now,
+    /// without further deliveries. `release`: return it without counting this delivery.
     pub action: String,
-    /// The delay: with `nack` the time until the next delivery, with `extend` the time from now on.
+    /// A duration. With the action `nack`, the time until the message is delivered again. With
+    /// `extend`, the time from now that the consumer has to acknowledge the message.
     pub delay: Option<String>,
-    /// The text that is kept with the dead letter; only with `nack` and `term`.
+    /// An explanation that is stored with the message if it becomes a dead letter; only with the
+    /// actions `nack` and `term`.
     pub reason: Option<String>,
 }
 
-/// Answers to deliveries.
+/// A consumer's request to acknowledge or reject messages that a subscription has delivered to it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SettleRequest {
-    /// The answers, in order; each is applied or refused by itself.
+    /// One acknowledgement or rejection for each message, in order. Each is applied or refused
+    /// independently of the others.
     pub answers: Vec<DeliveryAnswer>,
 }
 
-/// The dead letters to deliver again.
+/// A request to deliver a subscription's dead letters again: the messages that it had set aside
+/// because no consumer processed them.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RedriveRequest {
@@ -291,9 +319,9 @@ pub struct TopicSocketRequest {
     pub id: u64,
     /// Messages to publish.
     pub publish: Option<PublishRequest>,
-    /// A request for deliveries.
+    /// A request for the next messages of the subscription.
     pub pull: Option<PullMessages>,
-    /// Answers to deliveries.
+    /// Acknowledgements or rejections of messages that were delivered to the client.
     pub settle: Option<SettleRequest>,
 }
 
@@ -302,9 +330,10 @@ pub struct TopicSocketRequest {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct SubscriptionQuery {
-    /// The project that acts [default: the topic's if the token may, or else the token's].
+    /// The project on whose behalf the request is made. The default is the topic's project if the
+    /// token has the permission there, and otherwise the token's own project.
     pub project: Option<String>,
-    /// The subscription's name in the project that acts.
+    /// The subscription's name, within the project on whose behalf the request is made.
     pub subscription: Option<String>,
 }
 
@@ -313,11 +342,13 @@ pub struct SubscriptionQuery {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ReadMessages {
-    /// The project that acts [default: the topic's if the token may, or else the token's].
+    /// The project on whose behalf the request is made. The default is the topic's project if the
+    /// token has the permission there, and otherwise the token's own project.
     pub project: Option<String>,
     /// The first sequence number [default: the oldest].
     pub from: Option<u64>,
-    /// The start as a count of sequence numbers before the end, instead of `from`.
+    /// Starts reading this many sequence numbers before the end of the topic; an alternative to
+    /// `from`.
     pub last: Option<u64>,
     /// How long to wait for the first message [default: 0s].
     pub wait: Option<String>,
@@ -328,9 +359,10 @@ pub struct ReadMessages {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ReadDeadLetters {
-    /// The project that acts [default: the topic's if the token may, or else the token's].
+    /// The project on whose behalf the request is made. The default is the topic's project if the
+    /// token has the permission there, and otherwise the token's own project.
     pub project: Option<String>,
-    /// The subscription's name in the project that acts.
+    /// The subscription's name, within the project on whose behalf the request is made.
     pub subscription: Option<String>,
     /// The first sequence number [default: the oldest].
     pub from: Option<u64>,

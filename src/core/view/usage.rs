@@ -17,10 +17,10 @@ pub struct UsageReply {
     pub allocations: Vec<AllocationUse>,
     /// Number of further allocations that are not listed.
     pub more: u64,
-    /// The time of a past usage; absent for the latest.
+    /// The past time that the usage is shown for; absent if the latest usage is shown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<Time>,
-    /// The reasons why data of a past usage is missing.
+    /// If usage was requested for a past time, the reasons why some of the data is missing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub gaps: Vec<String>,
 }
@@ -30,7 +30,7 @@ pub struct UsageReply {
 pub struct ServicesReply {
     /// Ports of services, the busiest first.
     pub services: Vec<ServiceUse>,
-    /// The time of a past traffic; absent for the latest.
+    /// The past time that the traffic is shown for; absent if the latest traffic is shown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<Time>,
     /// The reasons why data is missing.
@@ -55,10 +55,10 @@ pub struct ServiceUse {
     pub retries: f64,
     /// Requests and TCP connections in flight.
     pub active: u64,
-    /// Seconds within which half of the responses began; absent without any.
+    /// The median time until a response began, in seconds; absent if there were no responses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub median: Option<f64>,
-    /// Seconds within which 99 % of the responses began.
+    /// The 99th percentile of the time until a response began, in seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slowest: Option<f64>,
 }
@@ -91,7 +91,7 @@ pub struct NodeUse {
     /// The time when the node's agent last sent a heartbeat; absent if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_heard: Option<Time>,
-    /// The history of the node's usage; only with `since`.
+    /// The history of the node's usage; only if the request has the parameter `since`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<UsageHistory>,
 }
@@ -125,7 +125,7 @@ pub struct AllocationUse {
     /// Reserved memory in bytes.
     #[serde(default)]
     pub memory_reserved: u64,
-    /// The history of the replica's usage; only with `since`.
+    /// The history of the replica's usage; only if the request has the parameter `since`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<UsageHistory>,
 }

@@ -3,12 +3,12 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The deployments that bring a written value to the jobs that use it.
+/// The deployments that bring the new value of a secret or variable to the jobs that use it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ValueDeployments {
-    /// The jobs that the caller may read.
+    /// One deployment for each affected job that the caller may read.
     pub jobs: Vec<ValueDeployment>,
-    /// The number of other jobs.
+    /// The number of affected jobs that are not listed, because the caller may not read them.
     pub hidden: u64,
 }
 
@@ -19,7 +19,7 @@ impl ValueDeployments {
     }
 }
 
-/// The deployment that brings a written value to one job.
+/// The deployment that brings the new value of a secret or variable to one job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ValueDeployment {
     /// The job's project.
@@ -28,11 +28,11 @@ pub struct ValueDeployment {
     pub job: String,
     /// The version of the job that is deployed.
     pub version: u64,
-    /// Whether this request has started the deployment; otherwise an earlier change of a value has,
-    /// and it is still in progress or has failed.
+    /// Whether this request started the deployment. If false, an earlier change of a secret or
+    /// variable started it, and that deployment is still in progress or has failed.
     pub restarted: bool,
-    /// Whether the version can't start until a job that it depends on is fixed. The running replicas
-    /// are not restarted meanwhile.
+    /// Whether the version can't start until a job that it depends on is fixed. The running
+    /// replicas are not restarted meanwhile.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub blocked: bool,
 }

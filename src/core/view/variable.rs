@@ -19,7 +19,8 @@ pub struct VariableRow {
     pub path: String,
     /// The size of the variable's value in bytes.
     pub size: u64,
-    /// The index of the variable's last write, for `?if_index=`.
+    /// The index of the variable's last write. Pass it as `?if_index=` to write only if the
+    /// variable has not changed since.
     pub modified_index: u64,
     /// The time when the variable was last written.
     pub modified_at: Time,
@@ -29,7 +30,8 @@ pub struct VariableRow {
     /// Whether the variable's value is JSON.
     #[serde(default)]
     pub json: bool,
-    /// Whether lower layers can't change the variable.
+    /// Whether the variable is locked, so that the projects or jobs that inherit it can't override
+    /// it.
     #[serde(default)]
     pub locked: bool,
 }
@@ -37,9 +39,11 @@ pub struct VariableRow {
 /// The result of writing a variable.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VariableWritten {
-    /// The index of this write, for the next `?if_index=`.
+    /// The index of this write. Pass it as `?if_index=` in the next write, to write only if the
+    /// variable has not changed since.
     pub index: u64,
-    /// A warning if a source owns the variable, and will undo the write.
+    /// A warning if the variable is managed from a Git repository (a source), whose next sync will
+    /// undo this write.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
     /// The deployments that bring the value to jobs; absent if there are none.
@@ -61,14 +65,17 @@ pub struct Revision {
     pub value: Option<String>,
     /// Whether the value is JSON.
     pub json: bool,
-    /// Whether lower layers can't change the variable.
+    /// Whether the variable is locked, so that the projects or jobs that inherit it can't override
+    /// it.
     pub locked: bool,
     /// After a rollback, the deployments that bring the value to jobs; absent if there are none.
     #[serde(default, skip_serializing_if = "ValueDeployments::is_empty")]
     pub deployments: ValueDeployments,
 }
 
-/// The value of a key, and where it comes from.
+/// The effective value of a key, and the variables that it comes from. Variables are set in three
+/// layers: a project inherits from the cluster, and a job from its project. A key is the path of a
+/// variable, or of a field in a variable's JSON value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Explanation {
     /// The key.
@@ -76,29 +83,33 @@ pub struct Explanation {
     /// The key's value; `null` if a layer has removed it.
     #[schema(value_type = Object)]
     pub value: Value,
-    /// The lowest layer that contributes to the value: `cluster`, `project` or `job`.
+    /// The most specific layer that contributes to the value: `cluster`, `project` or `job`.
     pub layer: String,
     /// The variables that define the key, the cluster's first.
     pub sources: Vec<Source>,
 }
 
-/// A variable that defines a key.
+/// A variable that contributes a value for a key (a path such as `cache/host`) in one of three
+/// layers: the cluster, a project, which inherits from the cluster, or a job, which inherits from
+/// its project.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Source {
     /// The variable's layer: `cluster`, `project` or `job`.
     pub layer: String,
-    /// The project or the job; empty for the cluster.
+    /// The name of the project or job that the variable belongs to; empty for a variable of the
+    /// cluster.
     pub name: String,
-    /// The variable.
+    /// The variable's path.
     pub path: String,
     /// The variable's revision.
     pub revision: u64,
     /// The variable's value for the key.
     #[schema(value_type = Object)]
     pub value: Value,
-    /// Whether lower layers can't change the variable.
+    /// Whether the variable is locked, so that the projects or jobs that inherit it can't override
+    /// it.
     pub locked: bool,
-    /// The variable's effect on the value: `used`, `partly used`, `overridden` by a lower layer, or
-    /// `ignored` because of a lock.
+    /// The variable's effect on the key's final value: `used`, `partly used`, `overridden` by a
+    /// more specific layer, or `ignored` because a layer that it inherits from has locked the key.
     pub effect: String,
 }

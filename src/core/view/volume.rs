@@ -11,7 +11,7 @@ use crate::time::Time;
 /// A volume on one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VolumeRow {
-    /// The volume's name in the engine.
+    /// The volume's name in the container engine, such as Docker.
     pub name: String,
     /// The volume's project.
     pub project: String,
@@ -26,36 +26,43 @@ pub struct VolumeRow {
     /// Whether a scheduled job or workflow that is not stopped mounts the volume in its runs.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub used_by_runs: bool,
-    /// A warning if a job that does not run now would miss the volume after its removal.
+    /// A warning if removing the volume would take data from a job that is not running now, but
+    /// would use the volume later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub removal_warning: Option<String>,
-    /// The number of the replica of an anonymous volume.
+    /// For an anonymous volume, the number of the replica that it belongs to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replica: Option<u32>,
     /// The path of an anonymous volume in the container.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<String>,
-    /// Whether the volume is a directory of the agent, for processes.
+    /// Whether the volume is for tasks that run as processes of the host. Such a volume is a
+    /// directory that the agent manages, not a volume of the container engine.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub process: bool,
-    /// The cluster's record of the volume; absent for anonymous volumes and those with a driver.
+    /// What the cluster has recorded about the volume's data on this node; absent for anonymous
+    /// volumes and for those with a volume driver, which the cluster does not track.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub record: Option<CopyRecord>,
 }
 
-/// The record of a named volume's copy on one node.
+/// What the cluster has recorded about one copy of a named volume. A copy is the volume's data on
+/// one node; copies are not replicated or kept in sync.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CopyRecord {
     /// The copy's state. It is `new` before its first use, and `unreachable` while its node is not
-    /// connected. With `missing`, `replaced` and `node_removed`, its jobs wait for an operator. No
-    /// job gets the copies of a move: `incomplete` before its switch, `outdated` after it,
-    /// `discarded` until it is removed.
+    /// connected. With `missing`, `replaced` and `node_removed`, the data is gone, and its jobs
+    /// wait for an operator. Three states come from moving the volume to another node, and no job
+    /// gets such a copy: `incomplete` (still being written), `outdated` (left on the old node) and
+    /// `discarded` (about to be removed).
     pub status: VolumeCopyState,
-    /// Whether no job depends on the copy.
+    /// Whether the data is disposable, like a cache, so that no job has to run on the copy's node
+    /// or wait for it.
     pub disposable: bool,
     /// Whether the volume has no other copy.
     pub only_copy: bool,
-    /// The replicas that stay with the copy, also of purged jobs, for example `shop/db.0`.
+    /// The replicas that are tied to this copy, and so run on its node, for example `shop/db.0`.
+    /// Replicas of purged jobs are included.
     pub replicas: Vec<String>,
     /// The replica that last mounted the copy for writing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -69,19 +76,21 @@ pub struct CopyRecord {
     /// A warning with what an operator should know or do.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
-    /// Where the copy came from; absent if it is older than format 5.
+    /// How and when the copy came to its node; absent if the copy dates from before the cluster was
+    /// upgraded to version 5 of its log format.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<CopyOriginRow>,
-    /// Whether the copy is back after its jobs have continued without it, and awaits a choice.
+    /// Whether this copy has reappeared after its jobs had continued without it, as when a lost
+    /// host returns. An operator then has to choose which copy the jobs use, or remove this one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub returned: bool,
-    /// The last copies that the volume no longer has, newest first. Only the volume's first row in
-    /// a page has them.
+    /// The most recent copies that the volume used to have, but no longer has, newest first. If a
+    /// page lists the volume several times, only the first of those rows has this field.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_copies: Vec<FormerCopyRow>,
 }
 
-/// How and when a copy came to its node.
+/// How and when a copy of a volume, that is the volume's data on one node, came to that node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CopyOriginRow {
     /// How the copy came to its node.
@@ -95,10 +104,11 @@ pub struct CopyOriginRow {
     pub message: String,
 }
 
-/// What was last known of a copy that its volume no longer has.
+/// What was last known of a copy of a volume (the volume's data on one node) that has since been
+/// moved away or lost.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FormerCopyRow {
-    /// The copy's name in the engine.
+    /// The name that the copy had in the container engine.
     pub name: String,
     /// The copy's node, which may have been removed.
     pub node: String,
@@ -109,7 +119,8 @@ pub struct FormerCopyRow {
     /// The size of the copy's files in bytes; absent if they were not measured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub size: Option<u64>,
-    /// Where the copy came from; absent if it is older than format 5.
+    /// How and when the copy came to its node; absent if the copy dates from before the cluster was
+    /// upgraded to version 5 of its log format.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<CopyOriginRow>,
     /// The replica that last mounted the copy for writing.
@@ -123,7 +134,10 @@ pub struct FormerCopyRow {
 }
 
 open_enum! {
-    /// How a copy of a volume came to its node.
+    /// How a copy of a volume (the volume's data on one node) came to its node. It was `created`
+    /// empty, `moved` from another node, or restored from a `file` or a `backup`. `found`: the node
+    /// reported it, and nothing else is known. `returned`: it was lost, and a node has reported it
+    /// again.
     VolumeCopyOrigin {
         /// It was created empty for a replica.
         Created = "created",
@@ -141,7 +155,9 @@ open_enum! {
 }
 
 open_enum! {
-    /// Why a volume no longer has a copy.
+    /// Why a copy of a volume (the volume's data on one node) no longer exists. `moved`: the data
+    /// went to another node. Otherwise the copy was lost, and then `replaced` by another copy,
+    /// `reset` by an operator, or `removed` from the cluster's records.
     FormerCopyState {
         /// Its data was moved to another node.
         Moved = "moved",
@@ -155,7 +171,11 @@ open_enum! {
 }
 
 open_enum! {
-    /// The state of a copy of a volume.
+    /// The state of a copy of a volume, that is of the volume's data on one node. `new`: no task
+    /// has used it yet. `unreachable`: its node is not connected. `missing`: the node no longer has
+    /// it. `replaced`: the node has a different volume of the same name. `incomplete`: a move has
+    /// not copied all data to it. `outdated`: a move has left it behind. `discarded`: it is about
+    /// to be removed.
     VolumeCopyState {
         /// No task has used it yet.
         New = "new",
@@ -211,10 +231,10 @@ impl VolumeRow {
     }
 }
 
-/// The copy of a named volume that replicas of a job have.
+/// The copy of a named volume that replicas of a job use. A copy is the volume's data on one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct JobVolume {
-    /// The volume's name in the engine.
+    /// The volume's name in the container engine, such as Docker.
     pub name: String,
     /// The volume's node.
     pub node: String,
@@ -223,7 +243,8 @@ pub struct JobVolume {
     /// The time of the copy's last backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_backup_at: Option<Time>,
-    /// The node that keeps the copy from before a move, while the job does not come up after it.
+    /// The node from which the volume was moved, and which still has the old copy. Present only
+    /// while the job fails to come up after that move.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moved_from: Option<String>,
     /// The ID of the operation that is recovering the copy.
@@ -231,14 +252,16 @@ pub struct JobVolume {
     pub recovery: Option<u64>,
 }
 
-/// The outcome of a reset.
+/// The result of resetting a volume. A reset lets jobs that wait for the volume's lost data start
+/// without that data.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VolumeReset {
-    /// The volume's name in the engine.
+    /// The volume's name in the container engine, such as Docker.
     pub name: String,
-    /// The nodes whose copies were given up.
+    /// The nodes whose lost data of the volume the jobs no longer wait for.
     pub nodes: Vec<String>,
-    /// A warning if the volume's jobs may get another copy, and not an empty one.
+    /// A warning if the volume's jobs may now get other existing data of the volume, instead of an
+    /// empty volume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
@@ -249,7 +272,8 @@ pub struct VolumeReset {
 pub struct ResetVolume {
     /// The volume's project [default: default].
     pub project: Option<String>,
-    /// The node of the copy [default: each one whose copy is gone].
+    /// The node on which the volume is reset [default: every node on which the volume's data is
+    /// gone].
     pub node: Option<String>,
 }
 
@@ -260,14 +284,14 @@ pub struct UnansweredNode {
     pub node: String,
     /// The reason why the node did not answer.
     pub reason: String,
-    /// Whether jobs are known to have volumes there that belong in the list.
+    /// Whether jobs are known to have volumes on this node that the list would have included.
     pub has_data: bool,
 }
 
 /// The volumes of some nodes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VolumePage {
-    /// The volumes. A page without any need not be the last.
+    /// The volumes. More pages can follow even if this list is empty.
     pub items: Vec<VolumeRow>,
     /// The nodes of this page that did not answer.
     pub unanswered: Vec<UnansweredNode>,
@@ -276,16 +300,16 @@ pub struct VolumePage {
     pub next_cursor: Option<String>,
 }
 
-/// The outcome of a restore.
+/// The result of restoring a volume's data on a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VolumeRestored {
-    /// The volume's name in the engine.
+    /// The volume's name in the container engine, such as Docker.
     pub name: String,
     /// The volume's project.
     pub project: String,
     /// The volume's node.
     pub node: String,
-    /// Whether the node had the volume before.
+    /// Whether the node already had the volume, so that the restore replaced its contents.
     pub replaced: bool,
     /// A warning if jobs will continue to use the volume of this name on another node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -301,7 +325,8 @@ pub struct ListVolumes {
     pub project: Option<String>,
     /// Only the volumes on this node.
     pub node: Option<String>,
-    /// Only the volumes with this name in the engine, in a job file or in a Compose file.
+    /// Only the volumes with this name, which may be the name in the container engine, in a job
+    /// file or in a Compose file.
     pub name: Option<String>,
     /// Whether to measure the sizes of the volumes, which can take seconds.
     pub sizes: bool,
@@ -317,12 +342,13 @@ pub struct RemoveVolume {
     pub project: Option<String>,
     /// The volume's node.
     pub node: String,
-    /// Whether the volume of processes is meant, if containers have one of the same name on the
-    /// node.
+    /// Whether the request is about the volume for tasks that run as host processes. Needed only if
+    /// the node also has a container volume of the same name.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub process: bool,
-    /// Whether to answer with 202 as soon as the removal is recorded. Ignored below format 5, and
-    /// for a volume that is gone; servers up to 0.4.0 refuse it with 400.
+    /// Whether to respond with 202 as soon as the removal is recorded, instead of waiting until it
+    /// is done. Ignored while the cluster's log format is older than version 5, and if the volume's
+    /// data is already gone. Servers up to release 0.4.0 refuse this parameter with 400.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub detach: bool,
 }
@@ -335,8 +361,8 @@ pub struct SaveVolume {
     pub project: Option<String>,
     /// The volume's node.
     pub node: String,
-    /// Whether the volume of processes is meant, if containers have one of the same name on the
-    /// node.
+    /// Whether the request is about the volume for tasks that run as host processes. Needed only if
+    /// the node also has a container volume of the same name.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub process: bool,
     /// Whether to save the volume without pausing the tasks that use it.
@@ -352,8 +378,8 @@ pub struct RestoreVolume {
     pub project: Option<String>,
     /// The volume's node.
     pub node: String,
-    /// Whether the volume of processes is meant, if containers have one of the same name on the
-    /// node.
+    /// Whether the request is about the volume for tasks that run as host processes. Needed only if
+    /// the node also has a container volume of the same name.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub process: bool,
     /// Whether to only check that the volume can be restored on the node; needs no body.

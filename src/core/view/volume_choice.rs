@@ -3,30 +3,35 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// A request to give the jobs of a volume its copy on a node.
+/// A request to choose which copy of a volume its jobs use. A copy is the volume's data on one
+/// node; there can be several, for example after a move or a restore. The jobs then run on the node
+/// of the chosen copy.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct UseVolume {
-    /// The node of the copy.
+    /// The node that has the copy to use.
     pub node: String,
-    /// Whether the volume of processes is meant, if containers have one of the same name on the
-    /// node.
+    /// Whether the request is about the volume for tasks that run as host processes. Needed only if
+    /// the node also has a container volume of the same name.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub process: bool,
-    /// Whether the jobs may start without the anonymous volumes, host directories and volumes with
-    /// a driver that they have on another node.
+    /// Whether the jobs may start on the chosen node even though they leave data behind on another
+    /// node: in anonymous volumes, host directories, or volumes with a volume driver.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_empty: bool,
-    /// What to keep, if the node has both an outdated copy and the data of a move back whose outcome
-    /// the cluster has lost. Without this, the choice of such a copy is refused.
+    /// Which data to keep if the volume was being moved back to this node, and the cluster has lost
+    /// the outcome of that move. The node then has both its outdated copy and the moved data, and
+    /// the request is refused without this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_move: Option<LostMoveEnd>,
-    /// Whether to only check the choice, and describe it.
+    /// Whether to only check the request and return what it would do, without changing anything.
     #[serde(default)]
     pub dry_run: bool,
 }
 
-/// How a move back ends whose outcome the cluster has lost.
+/// Which data to keep if a volume was being moved back to a node that still had its outdated data,
+/// and the cluster has lost the outcome of that move. `finish` replaces the outdated data with the
+/// moved data; `cancel` keeps the outdated data, and deletes the moved data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum LostMoveEnd {
@@ -36,30 +41,34 @@ pub enum LostMoveEnd {
     Cancel,
 }
 
-/// The outcome of a choice, or of its dry run.
+/// The result, or the dry run, of choosing which copy of a volume its jobs use. A copy is the
+/// volume's data on one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VolumeChoice {
     /// The node on which the jobs run from now on.
     pub node: String,
-    /// The copies that the jobs get; the first one was requested.
+    /// The copies that the jobs use from now on: first that of the requested volume, then those of
+    /// the jobs' other volumes.
     pub chosen: Vec<ComparedCopy>,
-    /// The other copies of those volumes, which stay until they are removed.
+    /// The copies of the same volumes that were not chosen. They stay on their nodes until they are
+    /// removed.
     pub left: Vec<ComparedCopy>,
     /// The jobs that start or restart on the chosen copies now.
     pub jobs: Vec<String>,
-    /// Whether a copy that is left has newer writes than the chosen one, or may have.
+    /// Whether a copy that was not chosen has, or may have, newer writes than the chosen copy.
     pub leaves_newer_writes: bool,
     /// Warnings about data that the jobs don't get, and about nodes that may still run them.
     pub warnings: Vec<String>,
 }
 
-/// A copy in a choice.
+/// A copy of a volume, that is the volume's data on one node, which was either chosen for the
+/// volume's jobs or left unused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ComparedCopy {
-    /// The volume's name in the engine.
+    /// The volume's name in the container engine, such as Docker.
     pub name: String,
     /// The copy's node.
     pub node: String,
-    /// The data that the copy has, in words.
+    /// A description of the data in this copy, for comparing it with the other copies.
     pub data: String,
 }

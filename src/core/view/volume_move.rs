@@ -6,7 +6,8 @@ use utoipa::{IntoParams, ToSchema};
 use crate::open_enum::open_enum;
 use crate::time::Time;
 
-/// A request to move a volume, with all that has to stay with it.
+/// A request to move a volume's data to another node. The jobs that use the volume move too, with
+/// their other volumes and the jobs that must run on the same node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct MoveRequest {
@@ -14,18 +15,20 @@ pub struct MoveRequest {
     pub from: String,
     /// The new node.
     pub to: String,
-    /// Whether the volume of processes is meant, if containers have one of the same name on the
-    /// node.
+    /// Whether the request is about the volume for tasks that run as host processes. Needed only if
+    /// the node also has a container volume of the same name.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub process: bool,
     /// The bandwidth limit in bytes a second, for example `20Mi` [default: no limit].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bandwidth: Option<String>,
-    /// Whether to write into the outdated copies on the new node. That needs no space beside them,
-    /// but they are lost if the move fails.
+    /// Whether to write directly into the outdated data that an earlier move of these volumes left
+    /// on the new node. That saves the disk space for a second copy, but the outdated data is lost
+    /// if the move fails.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub overwrite: bool,
-    /// Whether to only check the move, measure the volumes and estimate the pause.
+    /// Whether to change nothing, and only check that the move is possible, measure the volumes,
+    /// and estimate how long their jobs would be stopped.
     #[serde(default)]
     pub dry_run: bool,
 }
@@ -34,11 +37,13 @@ pub struct MoveRequest {
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct MoveProject {
-    /// The volume's project [default: default; in a list, all].
+    /// The volume's project. If absent: the project `default`, or all projects when moves are
+    /// listed.
     pub project: Option<String>,
 }
 
-/// The volumes and jobs that a move takes along.
+/// The plan for moving a volume to another node, with all the volumes and jobs that have to move
+/// with it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MovePlan {
     /// The ID of the move; absent in a dry run.
@@ -48,11 +53,14 @@ pub struct MovePlan {
     pub from: String,
     /// The new node.
     pub to: String,
-    /// The requested volume and the named ones; in a dry run, also all anonymous ones.
+    /// The volumes that move: the requested volume, and the other named volumes of the jobs that
+    /// move. A dry run also lists their anonymous volumes.
     pub volumes: Vec<PlannedVolume>,
-    /// The jobs that are stopped for the last pass, and run on the new node afterwards.
+    /// The jobs that move. They are stopped while the last changes of the data are copied, and run
+    /// on the new node afterwards.
     pub jobs: Vec<String>,
-    /// Why each named volume and job but the requested one has to move.
+    /// Explanations of why the jobs and the other named volumes have to move together with the
+    /// requested volume.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub reasons: Vec<String>,
     /// A rough estimate of the milliseconds for which the jobs don't run; only in a dry run.
@@ -62,25 +70,28 @@ pub struct MovePlan {
     pub warnings: Vec<String>,
 }
 
-/// A volume of a move.
+/// One of the volumes that are moved to another node together.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PlannedVolume {
-    /// The volume's name in the engine.
+    /// The volume's name in the container engine, such as Docker.
     pub name: String,
-    /// The volume's size in bytes, without holes; only measured in a dry run.
+    /// The volume's size in bytes, not counting the holes of sparse files; only measured in a dry
+    /// run.
     pub size: Option<u64>,
     /// The number of files and directories; only counted in a dry run.
     pub files: Option<u64>,
 }
 
-/// A move that is in progress, or has ended.
+/// A move of volumes to another node, in progress or ended. The data is copied in passes while the
+/// jobs run. Then the jobs stop for a last pass, and switch to the new node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VolumeMoveRow {
     /// The move's ID.
     pub id: u64,
     /// The move's project.
     pub project: String,
-    /// The requested volume, and then the other named ones.
+    /// The names of the volumes that move: first the requested volume, then the other named volumes
+    /// that have to move with it.
     pub volumes: Vec<String>,
     /// The jobs that move with the volumes.
     pub jobs: Vec<String>,
@@ -88,8 +99,9 @@ pub struct VolumeMoveRow {
     pub from: String,
     /// The new node.
     pub to: String,
-    /// The move's state. `starting` and `done` come after the switch; a move that is `failed` or
-    /// `cancelled` has not switched, and one that is `undone` has switched back.
+    /// The move's state. In `starting` and `done`, the jobs have switched to the new node. A move
+    /// that is `failed` or `cancelled` has not switched them, and one that is `undone` has returned
+    /// them to the old node.
     pub status: VolumeMoveState,
     /// The move's progress, or what it waits for, in words.
     pub message: String,
@@ -102,9 +114,10 @@ pub struct VolumeMoveRow {
     pub error: Option<String>,
     /// The number of the current pass, from 1; 0 before the first.
     pub pass: u32,
-    /// Bytes of the volumes; 0 before the first pass.
+    /// The total size of the volumes in bytes; 0 before the first pass.
     pub size: u64,
-    /// Bytes of the volumes that the current pass has compared.
+    /// The progress of the current pass: how many bytes of the volumes it has compared between the
+    /// old and the new node.
     pub compared: u64,
     /// Bytes that all passes have sent.
     pub sent: u64,
@@ -119,7 +132,10 @@ pub struct VolumeMoveRow {
 }
 
 open_enum! {
-    /// The state of a move of volumes.
+    /// The state of a move of volumes to another node. `copying`: the data is copied while the jobs
+    /// run. `stopping`: the jobs are being stopped. `verifying`: the last changes are copied and
+    /// checked. `starting`: the jobs start on the new node. `undone`: no task could start there, so
+    /// the jobs have returned to the old node.
     VolumeMoveState {
         Copying = "copying",
         Stopping = "stopping",
@@ -134,15 +150,17 @@ open_enum! {
     }
 }
 
-/// A volume that follows a drain.
+/// A volume that has to move to another node because its node is being drained.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DrainVolume {
-    /// The volume's name in the engine; `REPLICA:PATH` for one that ends with its container, and
-    /// `(anonymous)` for all that have not been checked.
+    /// The volume's name in the container engine. An anonymous volume that is deleted with its
+    /// container appears as `REPLICA:PATH`. The name `(anonymous)` stands for all anonymous volumes
+    /// that have not been checked yet.
     pub name: String,
     /// The volume's project.
     pub project: String,
-    /// The volume's new node, or the draining one while it is checked; absent if it can't move.
+    /// The node to which the volume moves. While the volume is still being checked, this is the
+    /// node that is being drained. Absent if the volume can't move.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<String>,
     /// The volume's progress, or why it can't move.
@@ -156,7 +174,8 @@ pub struct DrainVolume {
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct PlanDrain {
-    /// Whether to move all volumes, not only those with `move: auto`.
+    /// Whether the drain would move all of the node's volumes, not only those that have `move:
+    /// auto` in their job file.
     #[serde(default)]
     pub move_volumes: bool,
 }

@@ -7,7 +7,8 @@ use utoipa::ToSchema;
 use crate::open_enum::open_enum;
 use crate::time::Time;
 
-/// A restore, upload, removal or recovery that is in progress, or has ended lately.
+/// An operation on volumes that is in progress or has ended recently: a restore from a backup, an
+/// upload of a file, a removal, or a recovery of missing data.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct OperationRow {
     /// The operation's ID.
@@ -18,14 +19,16 @@ pub struct OperationRow {
     pub project: String,
     /// The node whose volumes it changes.
     pub node: String,
-    /// Whether the operation waits for that node, which is lost.
+    /// Whether the operation is waiting because its node is lost.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub node_lost: bool,
     /// The caller that has requested it.
     pub by: String,
-    /// The operation's volumes. Jobs get all of them or none.
+    /// The volumes that the operation changes. They become available to jobs all together or not at
+    /// all.
     pub volumes: Vec<OperationVolumeRow>,
-    /// The operation's state. Only `done` is a success, and only without `unread` paths.
+    /// The operation's state. It has fully succeeded only if the state is `done` and none of its
+    /// volumes lists unreadable paths in `unread`.
     pub status: OperationState,
     /// The operation's progress, or what it waits for, in words.
     pub message: String,
@@ -34,30 +37,32 @@ pub struct OperationRow {
     /// The reason why the operation has failed, or was last interrupted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
-    /// The code of that error, if the agent has answered a removal or an upload with it.
+    /// A code for the failure in `error`; only if the node's agent has answered a removal or an
+    /// upload with that error.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error_code: Option<OperationErrorCode>,
-    /// Bytes that it has written.
+    /// The bytes that the operation has written so far.
     pub done_bytes: u64,
-    /// Bytes that it has to write; absent if that is not known.
+    /// The total bytes that the operation has to write; absent if that is not known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub total_bytes: Option<u64>,
     /// The time when the operation began.
     pub started_at: Time,
 }
 
-/// A volume of an operation.
+/// A volume that an operation (a restore, upload, removal or recovery) works on.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct OperationVolumeRow {
-    /// The volume's name in the engine.
+    /// The volume's name in the container engine, such as Docker.
     pub name: String,
-    /// Where its data comes from, in words; absent in an upload or a removal.
+    /// Where the volume's new data comes from, in words; absent for an upload or a removal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<String>,
-    /// The first of the paths that could not be read from a damaged snapshot.
+    /// The first few paths that could not be restored, because the backup snapshot is damaged.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unread: Vec<String>,
-    /// The number of all those paths.
+    /// The total number of paths that could not be restored, because the backup snapshot is
+    /// damaged.
     #[serde(default)]
     pub unread_count: u64,
     /// Whether the operation may have changed the volume before it failed or was cancelled.
@@ -65,7 +70,8 @@ pub struct OperationVolumeRow {
     pub in_doubt: bool,
 }
 
-/// A move, a run of a backup or an operation that is in progress.
+/// Work on volumes that is in progress: a move to another node, a run of a backup, or an operation
+/// (a restore, upload, removal or recovery).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct InProgressRow {
     /// The kind of the work.
@@ -74,12 +80,13 @@ pub struct InProgressRow {
     pub id: u64,
     /// The project of the work.
     pub project: String,
-    /// The names of its volumes, or that of the backup.
+    /// The names of the affected volumes, or for a run of a backup, the backup's name.
     pub what: String,
-    /// The node that it writes to; absent for a backup.
+    /// The node on which the work changes volumes; absent for a backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
-    /// The `status` of the move, the run or the operation.
+    /// The state of the work: the same value as the field `status` of the move, the backup run or
+    /// the operation.
     pub phase: String,
     /// The share that is done, from 0 to 100; absent if it is not known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -91,7 +98,8 @@ pub struct InProgressRow {
 }
 
 open_enum! {
-    /// A kind of work on volumes. All but `move` and `backup` are operations.
+    /// A kind of work on volumes. The API lists `restore`, `upload`, `removal` and `recovery`
+    /// together as volume operations; `move` and `backup` have lists of their own.
     VolumeWorkKind {
         Move = "move",
         Backup = "backup",
@@ -103,7 +111,8 @@ open_enum! {
 }
 
 open_enum! {
-    /// An agent's error, by the `code` of the problem that a waiting request gets for it.
+    /// The error with which a node's agent has answered an operation on volumes. A request that
+    /// waits for the operation gets the same value as `code` in its error response.
     OperationErrorCode {
         NotFound = "not_found",
         AgentRefused = "agent_refused",

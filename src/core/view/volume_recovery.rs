@@ -7,81 +7,99 @@ use crate::open_enum::open_enum;
 use crate::time::Time;
 use crate::volume_operation::OperationRow;
 
-/// A request to bring back missing volumes.
+/// A request to recover volumes whose data is missing, from backups or from outdated copies that
+/// are left on nodes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RecoverVolumes {
-    /// Only the volumes of this job of the project, and those that have to be with them.
+    /// The name of a job in the project. If given, only this job's volumes are recovered, with the
+    /// volumes that must be on the same node as them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,
-    /// Whether all projects are meant. Needs the permissions in the whole cluster.
+    /// Whether to recover the missing volumes of all projects. The caller then needs its
+    /// permissions for the whole cluster.
     pub all_projects: bool,
-    /// The node for all volumes [default: for each, one that fits its jobs].
+    /// The node on which all volumes are recovered [default: for each volume, a node on which its
+    /// jobs can run].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
     /// Whether jobs may start without anonymous volumes that can't be recovered.
     pub allow_empty: bool,
-    /// Whether what can be read of damaged snapshots is enough.
+    /// Whether to recover a volume from a damaged backup snapshot, with only the files that can
+    /// still be read.
     pub allow_damaged: bool,
     /// Whether to only return the plan.
     pub dry_run: bool,
-    /// The `volumes` of a dry run. With them, the request is refused if it would start anything else.
+    /// The list `volumes` from the response to an earlier dry run. If given, the request is refused
+    /// if it would start any recovery other than those in the list.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shown: Option<Vec<RecoveredVolume>>,
-    /// Whether to plan only the volumes of `shown`, such as one of the dry run's `batches`.
+    /// Whether to recover only the volumes that are listed in `shown`, and ignore other missing
+    /// volumes. Use this to carry out a large plan in several requests, as the dry run's `batches`
+    /// describes.
     pub only_shown: bool,
 }
 
-/// The plan of a recovery, and the operations that carry it out.
+/// The plan for recovering volumes whose data is missing, and the background operations that carry
+/// it out.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VolumeRecovery {
     /// The missing volumes.
     pub volumes: Vec<RecoveredVolume>,
-    /// How many of the `planned` volumes, in their order, each request can start. With several,
-    /// send each as `shown`, with `only_shown`, once the operations of the one before have ended.
+    /// How to split the plan into requests. Each number says how many of the volumes with the
+    /// status `planned`, taken in their order, one request can start. If there are several numbers,
+    /// send each group of volumes as `shown`, with `only_shown` set, after the operations of the
+    /// previous request have ended.
     pub batches: Vec<usize>,
-    /// Whether the plan is known to bring back all of them.
+    /// Whether the plan is known to recover all of the missing volumes.
     pub complete: bool,
-    /// What to know before it starts.
+    /// Warnings to read before starting the recovery.
     pub warnings: Vec<String>,
-    /// The operations that it has started, and earlier ones that have volumes of the plan.
+    /// The operations that this request has started, and earlier operations that work on volumes of
+    /// the plan.
     pub operations: Vec<OperationRow>,
 }
 
-/// A missing volume in the plan of a recovery.
+/// A volume whose data is missing, with the plan for recovering it from a backup or from an
+/// outdated copy on a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RecoveredVolume {
     /// The volume's name.
     pub name: String,
     /// The volume's project.
     pub project: String,
-    /// The node that had it.
+    /// The node that had the volume's data before it went missing.
     pub from: String,
-    /// Which of the copies on that node it was, from 0.
+    /// Which of the volume's copies on the node `from` is missing, counted from 0. A node can have
+    /// several copies if each replica has its own.
     pub number: u32,
-    /// What the plan does with it.
+    /// What the plan does with the volume.
     pub status: RecoveredVolumeState,
-    /// The node that gets it.
+    /// The node on which the volume is recovered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
-    /// The backup that it comes from, with its project.
+    /// The name, including the project, of the backup from which the volume is recovered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<String>,
-    /// The ID of the snapshot in that backup.
+    /// The ID of the backup snapshot from which the volume is recovered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot: Option<String>,
-    /// The node of the outdated copy that it comes from.
+    /// If the volume is recovered from an outdated copy that a move has left behind, the node that
+    /// has this copy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy_on: Option<String>,
-    /// The time of its data. Later writes are lost.
+    /// The time at which the data to be recovered was saved. Later writes to the volume are lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub saved_at: Option<Time>,
-    /// Its source in words, or why it is left out, with the remedy.
+    /// In words, where the volume's data is recovered from, or why the volume is not recovered and
+    /// what to do about that.
     pub message: String,
 }
 
 open_enum! {
-    /// What the plan of a recovery does with a volume.
+    /// What the plan of a recovery does with a volume whose data is missing. `planned`: it recovers
+    /// the volume. `running`: an earlier recovery is doing that already. `no_source`: no backup or
+    /// node has the data. `blocked`: something has to be repaired or decided first.
     RecoveredVolumeState {
         Planned = "planned",
         /// An earlier recovery is bringing it back.

@@ -157,7 +157,8 @@ pub struct ZkSummary {
     pub ephemerals: u64,
     /// Number of container znodes and znodes with a TTL.
     pub mortals: u64,
-    /// The current position in the change log, for `?since=` of the watch.
+    /// The current position in the log of znode changes. Pass it as `?since=` when watching znodes,
+    /// to get all later changes.
     pub position: u64,
 }
 
@@ -166,23 +167,28 @@ pub struct ZkSummary {
 pub struct ZkSession {
     /// The session's ID, for example `0x1f`.
     pub id: String,
-    /// The session's state; `waiting`: imported, and its client has not reconnected yet; `revoked`:
-    /// ended by a restore, which its client may not know yet.
+    /// The session's state. `waiting`: it was imported from a ZooKeeper ensemble, and its client
+    /// has not reconnected to orch yet. `revoked`: restoring a snapshot has ended it, which its
+    /// client may not know yet.
     pub state: ZkSessionState,
     /// The session's timeout in milliseconds.
     pub timeout_ms: i32,
-    /// The minimum time left for a waiting session to reconnect; a new leader restarts it.
+    /// For a session in the state `waiting`, the milliseconds that its client has at least left to
+    /// reconnect. The countdown starts again when the cluster gets a new leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time_left_ms: Option<u64>,
     /// The number of the session's ephemeral znodes.
     pub ephemerals: u64,
-    /// The first ten paths of the session's ephemeral znodes, shortened. Of a revoked session, the
-    /// znodes below which it blocks new ephemeral ones.
+    /// The paths of the session's first ten ephemeral znodes; long paths are shortened. For a
+    /// session in the state `revoked`, these are instead the parent znodes below which no ephemeral
+    /// znode can be created while it has that state.
     pub ephemeral_paths: Vec<String>,
 }
 
 open_enum! {
-    /// The state of a ZooKeeper session.
+    /// The state of a ZooKeeper session. `waiting`: it was imported from a ZooKeeper ensemble, and
+    /// its client has not reconnected to orch yet. `revoked`: restoring a snapshot has ended it,
+    /// which its client may not know yet.
     ZkSessionState {
         Active = "active",
         /// It was imported, and its client has not reconnected yet.
@@ -194,7 +200,8 @@ open_enum! {
     }
 }
 
-/// The status of the sessions that came with a cutover or an import.
+/// The status of the client sessions that an import or a migration has taken over from a ZooKeeper
+/// ensemble.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkClients {
     /// The number of sessions.
@@ -207,7 +214,8 @@ pub struct ZkClients {
     pub expired: u64,
     /// The number of sessions that were ended before they reconnected, by an operator or a restore.
     pub ended: u64,
-    /// The first ten sessions that wait, and the first ten that have expired.
+    /// Sessions whose clients have not reconnected: the first ten that still can, and the first ten
+    /// that have expired.
     pub missing: Vec<ZkSession>,
 }
 
@@ -225,7 +233,8 @@ pub struct ZkWarning {
 /// A change of a znode.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkChange {
-    /// The position of the change in the change log, for `?since=`.
+    /// The position of this change in the log of znode changes. Pass it as `?since=` to continue
+    /// watching after this change.
     pub position: u64,
     /// The kind of the change: `created`, `deleted` or `data`.
     pub change: String,
@@ -235,7 +244,8 @@ pub struct ZkChange {
     pub zxid: String,
 }
 
-/// A client port of the source ensemble that was seen open.
+/// A client port that was found open on the ZooKeeper ensemble from which a migration copies, so
+/// that clients could still connect there.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkPortSeen {
     /// The port's address, as `host:port`.
@@ -246,7 +256,7 @@ pub struct ZkPortSeen {
     pub at: Time,
 }
 
-/// A server of the source ensemble.
+/// A server of the ZooKeeper ensemble from which an import or a migration copies data to orch.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkMember {
     /// The server's ID.
@@ -258,7 +268,9 @@ pub struct ZkMember {
     pub client: Option<String>,
 }
 
-/// An import of znodes, or a live migration.
+/// An import of znodes from ZooKeeper (the source) into a separate tree in orch (the copy). A live
+/// migration is an import that keeps following the source ensemble until the cutover: the moment
+/// when the copy replaces the tree that orch serves, and clients switch to orch.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkImportRow {
     /// The import's name.
@@ -274,25 +286,27 @@ pub struct ZkImportRow {
     /// A stable code for `reason`, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
-    /// The generation of the copy: increases with every restart of the import.
+    /// A counter that increases whenever the import starts over with a new copy.
     pub generation: u64,
     /// The number of cancelled cutover attempts.
     pub attempt: u64,
-    /// Whether the ZooKeeper endpoint stays closed to clients although the import has ended.
+    /// Whether orch still refuses ZooKeeper clients although the import has ended, as it does after
+    /// an aborted live migration.
     pub keeps_closed: bool,
     /// Client ports of the source ensemble that were seen open.
     pub ports_seen: Vec<ZkPortSeen>,
     /// The servers of the source ensemble, from its `/zookeeper/config`.
     pub members: Vec<ZkMember>,
-    /// The number of the next chunk of rows.
+    /// The number of the next chunk that the import expects. The source's data is uploaded as rows,
+    /// in numbered chunks.
     pub next_chunk: u64,
     /// The newest zxid of the copy.
     pub zxid: String,
-    /// The digest of the copy.
+    /// The digest (ZooKeeper's checksum of a tree) of the copy.
     pub digest: String,
-    /// The digest as computed by ZooKeeper servers with an ASCII character set.
+    /// The digest of the copy as ZooKeeper servers compute it if their character set is ASCII.
     pub digest_ascii: String,
-    /// The digest as computed by ZooKeeper servers with the character set ISO 8859-1.
+    /// The digest of the copy as ZooKeeper servers compute it if their character set is ISO 8859-1.
     #[serde(default)]
     pub digest_latin1: String,
     /// Number of znodes in the copy.
@@ -312,15 +326,18 @@ pub struct ZkImportRow {
     pub unknown_acls: u64,
     /// Number of transactions applied to the copy.
     pub transactions: u64,
-    /// Number of transactions verified by equal digests.
+    /// The number of transactions that were verified: after each, the copy had the same digest
+    /// (checksum of the tree) as the source.
     pub proven: u64,
     /// Number of transactions with a digest mismatch.
     pub mismatches: u64,
     /// The zxid of the first unverified transaction.
     pub unverified_since: Option<String>,
-    /// The zxid at which the copy was last compared with a fresh one.
+    /// The zxid at which the copy was last verified by comparing it with a second, fresh copy of
+    /// the source.
     pub compared_at: Option<String>,
-    /// The zxid at which a comparison was requested, until it is done.
+    /// The zxid at which a comparison with a fresh copy of the source was requested; null once that
+    /// comparison is done.
     pub compare_since: Option<String>,
     /// The newest known zxid of the source.
     pub source_zxid: String,
@@ -328,7 +345,7 @@ pub struct ZkImportRow {
     pub lag_transactions: Option<u64>,
     /// The lag of the copy in milliseconds; 0 if it is up to date.
     pub lag_ms: u64,
-    /// Number of pings from the source with its zxid.
+    /// How many times the source has reported its newest zxid in a ping.
     pub heard: u64,
     /// The shortest session timeout in the copy, in milliseconds.
     pub shortest_timeout_ms: Option<i32>,
@@ -336,14 +353,16 @@ pub struct ZkImportRow {
     pub started_at: Time,
     /// When the source last sent anything.
     pub heard_at: Time,
-    /// Milliseconds since `heard_at`, by the servers' clock; only of live migrations.
+    /// The milliseconds since the source last sent anything, by the clock of orch's servers; only
+    /// for live migrations.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub heard_ms_ago: Option<u64>,
     /// When the cutover took place.
     pub cut_over_at: Option<Time>,
     /// The newest zxid of the source at the cutover.
     pub cut_over_zxid: Option<String>,
-    /// The sessions that came with the import, while clients use its tree.
+    /// The status of the client sessions that were imported from the source; present while orch
+    /// serves the imported tree to clients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clients: Option<ZkClients>,
     /// The znodes that were merged; only in the response to the step `merge`.
@@ -352,7 +371,10 @@ pub struct ZkImportRow {
 }
 
 open_enum! {
-    /// The phase of an import or a migration of ZooKeeper data.
+    /// The phase of an import or a live migration of ZooKeeper data to orch. `following`: orch
+    /// applies the ensemble's new transactions as they happen. `cut_over`: the copied tree has
+    /// replaced the one that orch serves to clients. `rolled_back`: clients have returned to the
+    /// ensemble.
     MigrationPhase {
         Copying = "copying",
         CatchingUp = "catching_up",
@@ -365,7 +387,7 @@ open_enum! {
     }
 }
 
-/// The znodes that a merge brought.
+/// The znodes that were merged from an import into the tree that orch serves to ZooKeeper clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkMerged {
     /// The number of merged znodes.
@@ -374,7 +396,9 @@ pub struct ZkMerged {
     pub bytes: u64,
 }
 
-/// A step of an import.
+/// A request that advances an import of znodes from ZooKeeper (the source) into a separate tree in
+/// orch (the copy). The field `step` selects the action. The cutover is the moment when the copy
+/// replaces the tree that orch serves to clients.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "step", rename_all = "snake_case", deny_unknown_fields)]
 pub enum ZkStep {
@@ -391,41 +415,47 @@ pub enum ZkStep {
     },
     /// Discards what was copied so far, and starts a new copy.
     Anew {
-        /// The `generation` that the import must have.
+        /// The import's current `generation`, a counter that increases whenever the import starts
+        /// over. The step is refused if the import has another value.
         generation: u64,
         /// The reason; may be empty.
         #[serde(default)]
         why: String,
     },
-    /// Reports that all rows have been sent.
+    /// Reports that all of the source's data has been uploaded to the import.
     Copied {
-        /// The `generation` that the import must have.
+        /// The import's current `generation`, a counter that increases whenever the import starts
+        /// over. The step is refused if the import has another value.
         generation: u64,
         /// The newest zxid that the copy certainly contains, for example `0x1f`.
         zxid: String,
         /// Whether the copy may contain some transactions that are newer than `zxid`.
         fuzzy: bool,
     },
-    /// Reports that all transactions have been sent that the copy may contain in part.
+    /// Reports that the copy is consistent now: all transactions that ran in the source while it
+    /// was being read, and that the copy may have contained only in part, have been sent.
     Exact {
-        /// The `generation` that the import must have.
+        /// The import's current `generation`, a counter that increases whenever the import starts
+        /// over. The step is refused if the import has another value.
         generation: u64,
     },
-    /// Requests a comparison of the copy with a fresh one, including ACLs and sessions.
+    /// Requests that the copy is verified by comparing it with a second, fresh copy of the source,
+    /// including ACLs and sessions.
     Compare,
     /// The cutover: the copy replaces the tree that clients see.
     CutOver {
         /// The zxid that must be the newest of the copy, for example `0x1f`.
         at: String,
-        /// The import's `attempt`; the step applies only if no cutover was cancelled since it had
-        /// this value.
+        /// The import's field `attempt`, which counts cancelled cutovers, as the caller last read
+        /// it. The step applies only if no cutover has been cancelled since.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         attempt: Option<u64>,
         /// Extra time for sessions to reconnect, in milliseconds [default: 60000].
         #[serde(default, skip_serializing_if = "Option::is_none")]
         grace_ms: Option<u64>,
     },
-    /// Cancels cutovers in flight; refused after a cutover.
+    /// Cancels requests for a cutover that were sent but have not taken effect yet. Refused once
+    /// the cutover has taken place.
     CallOff,
     /// Reports client ports of the source ensemble that are open.
     PortsOpen {
@@ -434,7 +464,8 @@ pub enum ZkStep {
         /// The machine that saw the ports open.
         from: String,
     },
-    /// Records settings of the source, in place of earlier ones of that kind.
+    /// Records settings of the source ensemble. They replace those that were recorded earlier with
+    /// the same value of `observed`.
     SourceSettings {
         /// The values of the settings, by key.
         settings: BTreeMap<String, String>,
@@ -445,13 +476,14 @@ pub enum ZkStep {
     },
     /// Merges the copy, or a part of it, into the tree that clients see.
     Merge {
-        /// The `generation` that the import must have.
+        /// The import's current `generation`, a counter that increases whenever the import starts
+        /// over. The step is refused if the import has another value.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         generation: Option<u64>,
         /// The target path; missing parents are created. At `/` the root keeps its own data and
         /// ACL, unless the whole tree is merged.
         at: String,
-        /// The topmost znode to merge.
+        /// The path of the subtree of the copy that is merged.
         only: String,
         /// The action for existing znodes: `refuse`, `keep`, `overwrite` or `replace`.
         existing: String,
@@ -465,7 +497,8 @@ pub enum ZkStep {
     Abort {
         /// The reason.
         reason: String,
-        /// The `generation` that the import must have.
+        /// The import's current `generation`, a counter that increases whenever the import starts
+        /// over. The step is refused if the import has another value.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         generation: Option<u64>,
         /// Whether to open the ZooKeeper endpoint to clients, with the tree that orch has; also

@@ -6,16 +6,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The servers with their ZooKeeper endpoints.
+/// The servers of the cluster with their ZooKeeper endpoints: the ports on which they serve
+/// ZooKeeper clients.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkServers {
-    /// The cluster's log format.
+    /// The version of the Raft log's data format that the cluster uses.
     pub format: u32,
     /// The servers, ordered by name.
     pub servers: Vec<ZkServer>,
 }
 
-/// A server with its ZooKeeper endpoint.
+/// An orch server with its ZooKeeper endpoint: the port on which it serves ZooKeeper clients.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkServer {
     /// The server's name.
@@ -29,7 +30,8 @@ pub struct ZkServer {
     pub settings: Option<ZkSettings>,
 }
 
-/// The settings of an endpoint, without secrets; each is the flag `--zk-…` of that name.
+/// The settings with which an orch server serves ZooKeeper clients (its ZooKeeper endpoint),
+/// without secrets. Each field corresponds to the server's flag `--zk-…` of the same name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct ZkSettings {
@@ -47,7 +49,8 @@ pub struct ZkSettings {
     pub max_request: u64,
     /// The maximum number of connections from one address; 0: unlimited.
     pub max_connections: u64,
-    /// The four-letter words that the endpoint answers, or `*`.
+    /// ZooKeeper's four-letter admin commands, such as `srvr`, that the endpoint answers; `*`
+    /// stands for all.
     pub four_letter_words: BTreeSet<String>,
     /// Whether there is a super user.
     pub super_digest: bool,
@@ -57,7 +60,8 @@ pub struct ZkSettings {
     pub sasl_users: Option<BTreeSet<String>>,
     /// The SASL users that no ACL restricts.
     pub sasl_super: BTreeSet<String>,
-    /// The authentication schemes of which clients need one; empty: none.
+    /// The authentication schemes with one of which each client must authenticate; empty if
+    /// authentication is not required.
     pub require_auth: BTreeSet<String>,
     /// Whether ACLs are ignored.
     pub skip_acl: bool,
@@ -97,18 +101,20 @@ impl Default for ZkSettings {
     }
 }
 
-/// The settings and contents of a migration's source ensemble.
+/// The settings and contents of the ZooKeeper ensemble from which a migration copies data to orch.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkSource {
     /// The settings that were recorded from the ensemble's `zoo.cfg`.
     pub settings: BTreeMap<String, String>,
-    /// The settings that the ensemble's servers showed at the start.
+    /// The settings that the ensemble's servers reported when the migration started.
     pub observed: BTreeMap<String, String>,
-    /// The contents of the copy; null until that is complete, and after the cutover.
+    /// The properties of the data that was copied from the ensemble. Null until the copy is
+    /// complete, and again after the cutover, when clients have switched to orch.
     pub contents: Option<ZkContents>,
 }
 
-/// The properties of a tree that the servers' settings must support.
+/// The properties of the data copied from a ZooKeeper ensemble that the ZooKeeper settings of
+/// orch's servers must support.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkContents {
     /// The number of sessions.
@@ -119,7 +125,8 @@ pub struct ZkContents {
     pub longest_timeout_ms: Option<i32>,
     /// The path of the largest znode, shortened.
     pub largest_path: String,
-    /// Bytes of a request that writes the data of the largest znode again.
+    /// The size in bytes of the request that a client would send to write the current data of the
+    /// largest znode. The servers' maximum request size has to allow it.
     pub largest_request: u64,
     /// The number of znodes with a TTL.
     pub ttl_nodes: u64,
@@ -129,7 +136,8 @@ pub struct ZkContents {
     pub acl_schemes: BTreeSet<String>,
     /// The users in ACLs of the scheme `sasl`; at most 1,000.
     pub sasl_users: BTreeSet<String>,
-    /// The lengths of the hashes in ACLs of the scheme `digest`.
+    /// The different lengths of the password hashes in ACLs of the scheme `digest`. A length
+    /// indicates the hash algorithm.
     pub hash_lengths: BTreeSet<usize>,
     /// Whether `/zookeeper/config` has addresses for clients.
     pub lists_client_addresses: bool,
