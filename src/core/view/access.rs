@@ -8,9 +8,11 @@ use super::time::Time;
 /// An API token in a list, without its secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TokenRow {
-    /// The token's name. Requests without a token use the one named `everybody`, if there is one.
+    /// The token's name. The name `everybody` is special: if such a token exists, requests without
+    /// any token get its permissions.
     pub name: String,
-    /// The token's role: `viewer`, `operator`, `developer` or `admin`; absent: only `allow` counts.
+    /// The token's role: `viewer`, `operator`, `developer` or `admin`. Absent if the token was
+    /// created without a role, only with the single permissions in `allow`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<String>,
     /// The only project where the token is valid; absent: the whole cluster.
@@ -19,32 +21,35 @@ pub struct TokenRow {
     /// Permissions beside those of the role, for example `exec:job`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub allow: Vec<String>,
-    /// The projects of which the token's name is a member, with its role there.
+    /// The projects that list this token's name as a member. Each key is a project, and its value
+    /// is the role that the token has in that project.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub member_of: std::collections::BTreeMap<String, String>,
-    /// The roles that the token has by bindings.
+    /// The further roles that the token has through role bindings. A binding gives a role to a
+    /// user, group, token or job.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub bindings: Vec<TokenBinding>,
     /// The time when the token was created.
     pub created_at: Time,
-    /// The token that created this one.
+    /// The name of the token that was used to create this token.
     pub created_by: String,
     /// The time when the token expires; absent: never.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<Time>,
     /// Whether the token has expired.
     pub expired: bool,
-    /// The user of a login's token, for example `user:sso/ann`.
+    /// If the token was issued when a user logged in, that user, for example `user:sso/ann`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
 }
 
-/// A role that a token has by a binding.
+/// A role that a token has because a role binding gives the role to the token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TokenBinding {
     /// The role.
     pub role: String,
-    /// The only project where the binding counts; absent: the whole cluster.
+    /// The only project in which the binding gives the role. Absent if it gives the role in the
+    /// whole cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
 }
@@ -53,7 +58,8 @@ pub struct TokenBinding {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TokenRequest {
-    /// The token's name; `everybody`: for requests without a token.
+    /// The token's name. The special name `everybody` creates the token whose permissions apply to
+    /// requests without any token.
     pub name: String,
     /// The token's role: `viewer`, `operator`, `developer` or `admin`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -74,13 +80,13 @@ pub struct TokenRequest {
 pub struct TokenCreated {
     /// The token.
     pub token: TokenRow,
-    /// The token's secret, for `Authorization: Bearer`. Only this reply has it; absent for
-    /// `everybody`.
+    /// The token's secret, to send in the header `Authorization: Bearer`. It is returned only this
+    /// once. Absent for the token named `everybody`, which applies to requests without a secret.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<String>,
 }
 
-/// A request to create a join token.
+/// A request to create a join token: the secret with which a new host joins the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct JoinTokenRequest {
@@ -97,10 +103,10 @@ pub struct JoinTokenRequest {
     pub rotate: bool,
 }
 
-/// A new join token.
+/// A new join token: the secret with which a new host joins the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct JoinTokenCreated {
-    /// The token, which only this reply has.
+    /// The join token itself. It is returned only this once.
     pub token: String,
     /// The role of the hosts that join with the token.
     pub role: String,
@@ -109,7 +115,7 @@ pub struct JoinTokenCreated {
     /// The number of hosts that can join with the token; absent: any number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub uses: Option<u32>,
-    /// gRPC addresses of the servers, for `--join`.
+    /// The gRPC addresses of the servers, to pass to `--join` on the host that joins.
     pub servers: Vec<String>,
 }
 
@@ -133,7 +139,8 @@ pub struct AuthorityRow {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RotateRequest {
-    /// How long the current authority is still trusted; absent: 24 hours.
+    /// How long the current authority is still trusted after it has been replaced. If this is
+    /// absent, it is trusted for 24 hours.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keep: Option<String>,
 }
@@ -141,7 +148,8 @@ pub struct RotateRequest {
 /// The caller's identity and permissions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Whoami {
-    /// The name of the token, `everybody` without one, or a subject such as `user:sso/ann`.
+    /// The name of the caller's token, or `everybody` if the request had no token, or another
+    /// identity, such as the logged-in user `user:sso/ann`.
     pub name: String,
     /// The caller's role.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -149,7 +157,8 @@ pub struct Whoami {
     /// The only project where the caller's token is valid.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
-    /// The project for commands that name none; only for a caller without access to `default`.
+    /// The project that is used when a command of the caller names no project. Present only if the
+    /// caller has no access to the project `default`, which is used otherwise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default_project: Option<String>,
     /// All permissions of the caller, for example `read:job`.
@@ -157,19 +166,22 @@ pub struct Whoami {
     /// The projects of which the caller is a member, with its role there.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub member_of: std::collections::BTreeMap<String, String>,
-    /// All permissions of the caller in each project of `member_of`.
+    /// All permissions of the caller in each project of which it is a member, by project name.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub permissions_in: std::collections::BTreeMap<String, Vec<String>>,
-    /// The user's groups, as subjects.
+    /// The groups of the logged-in user, written as role bindings name them, for example
+    /// `group:sso/ops`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<String>,
-    /// The bindings that apply, for example `deployer to group:sso/ops in project shop`.
+    /// The role bindings that give the caller a role, each in words, for example
+    /// `deployer to group:sso/ops in project shop`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub bindings: Vec<String>,
     /// When the token expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<Time>,
-    /// Whether the cluster checks tokens: not with `--insecure` and in `orch dev`.
+    /// Whether the cluster checks tokens. False if it was started with `--insecure`, or is the
+    /// local development cluster of `orch dev`.
     pub secure: bool,
 }
 
@@ -201,10 +213,11 @@ pub struct CanReply {
     pub reason: String,
 }
 
-/// A session of a browser.
+/// A login session of a browser. Its credential has two halves: one is set as a cookie, and the
+/// other is in this reply.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SessionOpened {
-    /// One half of the session, for the header `Orch-Session` of later requests. The cookie has the other;
-    /// neither is of use alone.
+    /// The half of the session's credential that later requests must send in the header
+    /// `Orch-Session`. The other half is in the cookie, and a request needs both.
     pub session: String,
 }

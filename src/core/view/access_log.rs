@@ -5,7 +5,8 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::time::Time;
 
-/// The requests to a job in the access logs of all proxies.
+/// Parameters for reading the requests to a job from the access logs of all proxies, which are the
+/// cluster's load balancers.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -16,33 +17,37 @@ pub struct ReadAccessLog {
     pub index: Option<u32>,
     /// Whether to keep the stream open and send new lines.
     pub follow: bool,
-    /// Only the last lines of each proxy, this many [default: all].
+    /// Return only this many of the last lines of each proxy's log [default: all].
     pub tail: Option<u32>,
     /// Only lines since this time (RFC 3339).
     pub since: Option<String>,
     /// Only lines up to this time (RFC 3339).
     pub until: Option<String>,
-    /// Only lines that match this regular expression; `tail` counts only these.
+    /// Only lines that match this regular expression. The line limit `tail` then counts only
+    /// matching lines.
     pub grep: Option<String>,
     /// Whether to ignore case in `grep`.
     pub ignore_case: bool,
     /// Only lines whose fields meet these conditions, with commas between them, for example
     /// `status>=500,method!=GET`. Operators: `=`, `!=`, `<`, `<=`, `>`, `>=`.
     pub r#where: Option<String>,
-    /// The last `offset` of each proxy, to resume after a disconnect, for example `p1=512,p2=0`.
+    /// The positions after which to continue, to resume after a disconnect. For each proxy, give
+    /// the `offset` of the last line that you received from it, for example `p1=512,p2=0`.
     pub after: Option<String>,
 }
 
-/// A line of an access log, a notice, an error, or only the position of a followed stream.
+/// One message of a stream of access logs. It has a log line, a notice or an error. While the
+/// stream is followed, a message may also have only the position that was reached in a proxy's log.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub struct AccessLogLine {
     /// The time when the request ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<Time>,
-    /// The proxy.
+    /// The name of the proxy whose log the message is about.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub proxy: String,
-    /// The position after this line in its proxy's log, for `?after=`.
+    /// The position after this line in the proxy's log. Pass it in the parameter `after` to resume
+    /// reading from here.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub offset: Option<u64>,
     /// The line as the proxy wrote it: a JSON object.

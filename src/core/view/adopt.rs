@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// A request to create a job that adopts running containers.
+/// A request to create a job that adopts containers which Mesos has started: they keep running, and
+/// become the job's replicas.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AdoptRequest {
-    /// A job file in YAML with this one job.
+    /// The text of a job file in YAML. It must describe exactly one job, the one to create.
     pub file: String,
     /// The containers to adopt; at most as many as the job has replicas.
     pub tasks: Vec<AdoptTask>,
@@ -24,15 +25,16 @@ pub struct AdoptRequest {
 pub struct AdoptTask {
     /// The task's ID, which the container has as the label `MESOS_TASK_ID`.
     pub task_id: String,
-    /// The task's Mesos host: the name, address or host name of a node.
+    /// The host on which Mesos runs the task. It must be a node of orch, given by its node name,
+    /// address or host name.
     pub host: String,
-    /// The task's host ports, in the order of the job's ports; ports published by the container
-    /// take precedence.
+    /// The host ports that Mesos gave the task, in the order in which the job file lists its ports.
+    /// Where the container itself publishes a port, that port is used instead.
     #[serde(default)]
     pub ports: Vec<u16>,
 }
 
-/// The result of an adoption.
+/// The result of a request to adopt running Mesos containers as the replicas of a new job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AdoptReply {
     /// The owning project.
@@ -47,7 +49,7 @@ pub struct AdoptReply {
     pub refused: Vec<RefusedTask>,
 }
 
-/// An adopted container.
+/// A running Mesos container that is kept as a replica of the new job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AdoptedTask {
     /// The container's Mesos task ID.
@@ -62,7 +64,7 @@ pub struct AdoptedTask {
     pub ports: BTreeMap<String, u16>,
 }
 
-/// A task that can't be adopted.
+/// A Mesos task whose container can't be adopted, that is, kept running as a replica of the job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RefusedTask {
     /// The task's ID in Mesos.

@@ -16,13 +16,16 @@ pub struct AdviceQuery {
     pub project: Option<String>,
     /// Only this job.
     pub job: Option<String>,
-    /// How far back the use of jobs counts, 5m to 30d [default: 8d].
+    /// How far back the measured resource usage of jobs is considered, from 5m to 30d
+    /// [default: 8d].
     pub history: Option<String>,
-    /// The shortest history that advice may rest on [default: 1d, or `history` if that is shorter].
+    /// How long a job must have been measured before it gets advice [default: 1d, or the value of
+    /// `history` if that is shorter].
     pub min_history: Option<String>,
 }
 
-/// Advice from past use.
+/// Advice on the CPU and memory that jobs should reserve, and on when quotas or the cluster will be
+/// full. It is based on measured past usage.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 pub struct AdviceReport {
     /// The result in one sentence.
@@ -31,48 +34,60 @@ pub struct AdviceReport {
     pub advice: Vec<AdviceRow>,
     /// The changes that follow from the advice, one for each job.
     pub changes: Vec<AdvisedChange>,
-    /// The money that the changes save in 30 days; negative if they cost more; none without prices.
+    /// The money that the advised changes would save in 30 days; negative if they would cost more.
+    /// Null if no prices are set in the cluster's variable `orch/prices`.
     pub monthly_saving: Option<f64>,
     /// The unit of money.
     pub currency: String,
-    /// The reasons why measurements are missing. No reservation is lowered then.
+    /// The reasons why measurements are missing. While any are missing, the advice does not propose
+    /// to lower a reservation.
     pub gaps: Vec<String>,
 }
 
-/// One finding.
+/// One finding of the advice on resources, for example that a task reserves more memory than it
+/// uses.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 pub struct AdviceRow {
     /// The kind of the finding.
     pub kind: AdviceKind,
-    /// The project that the finding is about; none for the cluster.
+    /// The project that the finding is about. Null if it is about the whole cluster.
     pub project: Option<String>,
-    /// The job that the finding is about; none for a quota or the cluster.
+    /// The job that the finding is about. Null if it is about a project's quota or the whole
+    /// cluster.
     pub job: Option<String>,
-    /// The task that the finding is about; none unless it is about one task.
+    /// The task that the finding is about. Null if it is not about a single task.
     pub task: Option<String>,
     /// The resource that the finding is about: `cpu`, `memory` or `gpu`.
     pub resource: Option<String>,
     /// The finding as a sentence.
     pub message: String,
-    /// The days of measurements that the finding rests on, without gaps.
+    /// The number of days of measurements on which the finding is based. Times without measurements
+    /// are not counted.
     pub days: f64,
     /// The current reservation, in cores, bytes or GPUs.
     pub current: Option<f64>,
-    /// The recommended reservation.
+    /// The recommended reservation, in cores, bytes or GPUs.
     pub recommended: Option<f64>,
-    /// The number of measured windows of 5 minutes.
+    /// The number of 5-minute intervals for which usage was measured.
     pub windows: Option<u64>,
-    /// The number of measured windows in which a replica used more than the recommended
+    /// The number of measured 5-minute intervals in which a replica used more than the recommended
     /// reservation.
     pub exceeded: Option<u64>,
-    /// Money saved in 30 days by all replicas; for an idle job, by stopping it.
+    /// The money that following the advice would save in 30 days, over all replicas of the job. For
+    /// an idle job, this is what stopping the job would save.
     pub monthly_saving: Option<f64>,
-    /// Days until the limit, quota or capacity is reached.
+    /// The forecast number of days until the task's memory limit, the project's quota or the
+    /// cluster's capacity is reached.
     pub days_left: Option<f64>,
 }
 
 open_enum! {
-    /// What a row of advice has found.
+    /// What the advice has found. `too_large`, `too_small`: a task reserves much more, or less,
+    /// than it uses. `throttled`: its CPU limit often slows it down. `oom_killed`: it was killed at
+    /// its memory limit. `at_limit`: its memory is often close to the limit. `memory_growing`: its
+    /// memory will reach the limit. `idle`: a service does almost nothing. `quota_full`,
+    /// `cluster_full`: reservations will reach a project's quota or the cluster's capacity.
+    /// `too_little_history`: there are too few measurements for advice.
     AdviceKind {
         TooLarge = "too_large",
         TooSmall = "too_small",
@@ -94,7 +109,7 @@ pub struct AdvisedChange {
     pub project: String,
     /// The job's name.
     pub job: String,
-    /// The body for `PUT /v1/jobs/{name}/resources`.
+    /// The request body to send to `PUT /v1/jobs/{name}/resources` to apply the change.
     pub request: ResizeRequest,
 }
 
@@ -104,14 +119,14 @@ pub struct AdvisedChange {
 pub struct ResizeRequest {
     /// The version that the job must be at; otherwise the request is refused.
     pub if_version: u64,
-    /// The time at which the job must have been created; otherwise the request is refused. Versions
-    /// begin again after a purge.
+    /// The time at which the job must have been created; otherwise the request is refused. This
+    /// guards against a job that was deleted and created again, whose version numbers start over.
     pub if_created_at: Option<Time>,
     /// The tasks that change.
     pub tasks: Vec<TaskResize>,
 }
 
-/// New values of one task; absent ones stay.
+/// The new CPU and memory of one task. A value that is absent is not changed.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TaskResize {
@@ -136,7 +151,7 @@ pub struct ComparisonQuery {
     pub days: Option<u32>,
 }
 
-/// Projects side by side.
+/// A comparison of the resource usage and costs of projects.
 #[derive(Debug, Clone, Serialize, ToSchema)]
 pub struct ProjectComparison {
     /// The projects, ordered by name.
@@ -154,7 +169,7 @@ pub struct ComparedProject {
     pub project: String,
     /// The number of days with measurements.
     pub days: f64,
-    /// The reserved and used resources of the whole time, and their cost.
+    /// The resources that the project reserved and used over all compared days, and their cost.
     pub total: Hours,
     /// The reserved and used resources and their cost for each 24 hours, oldest first.
     pub daily: Vec<Hours>,
@@ -162,10 +177,13 @@ pub struct ComparedProject {
     pub core_hours_wasted: f64,
     /// The GiB hours of memory that were reserved and not used.
     pub memory_gib_hours_wasted: f64,
-    /// The price of the wasted CPU and memory; none without prices.
+    /// The price of the CPU and memory that were reserved and not used. Null if no prices are set
+    /// in the cluster's variable `orch/prices`.
     pub cost_wasted: Option<f64>,
-    /// Steady change of used CPU per week, in percent of its mean; none with less than 4 days.
+    /// The trend of the project's CPU usage: its change per week, in percent of the mean usage.
+    /// Null if fewer than 4 days were measured.
     pub cpu_trend_percent: Option<f64>,
-    /// Steady change of used memory per week, in percent of its mean; none with less than 4 days.
+    /// The trend of the project's memory usage: its change per week, in percent of the mean usage.
+    /// Null if fewer than 4 days were measured.
     pub memory_trend_percent: Option<f64>,
 }

@@ -10,27 +10,31 @@ use crate::open_enum::open_enum;
 use crate::query::ConsistencyChoice;
 use crate::time::Time;
 
-/// An alert.
+/// An alert, raised by one of orch's built-in rules or by a rule in a Prometheus rule file. The
+/// test of a rule file, which evaluates its rules against past metrics, returns such rows too.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AlertRow {
     /// The name of the alert's rule.
     pub name: String,
-    /// The project that sees the alert; null: it concerns the cluster.
+    /// The project to which the alert belongs. Null if the alert concerns the cluster as a whole.
     pub project: Option<String>,
     /// The identifier of the alert within its project.
     pub fingerprint: String,
-    /// The alert's state; `resolved` occurs only in a test.
+    /// The alert's state. `resolved` occurs only in the result of testing a rule file against past
+    /// metrics.
     pub state: AlertState,
-    /// The label `severity`.
+    /// The value of the alert's label `severity`, for example `warning`.
     pub severity: String,
-    /// The annotation `summary`, `description` or `message`, or else the alert's labels.
+    /// A short text about the alert: the first of its annotations `summary`, `description` and
+    /// `message` that exists. If it has none of them, its labels as text.
     pub summary: String,
     /// The alert's labels.
     pub labels: BTreeMap<String, String>,
-    /// The alert's annotations, as of its last change of state. Built-in rules say what to do in
-    /// `action` and `command`.
+    /// The alert's annotations, as of its last change of state. For a built-in rule, the
+    /// annotations `action` and `command` say what to do about the alert.
     pub annotations: BTreeMap<String, String>,
-    /// The value at the alert's last change of state; empty for a built-in rule.
+    /// The value of the rule's PromQL expression at the alert's last change of state. Empty for a
+    /// built-in rule.
     pub value: String,
     /// The file of the alert's rule; empty for a built-in rule.
     pub file: String,
@@ -38,9 +42,10 @@ pub struct AlertRow {
     pub active_since: Time,
     /// The time since which the alert fires; null while it is pending.
     pub firing_since: Option<Time>,
-    /// The time when the alert would have ended; only in a test.
+    /// The time when the alert would have ended. Set only in the result of testing a rule file
+    /// against past metrics.
     pub resolved_at: Option<Time>,
-    /// The silence that holds back the alert's notifications.
+    /// The ID of the silence that mutes the alert's notifications, if there is one.
     pub silence: Option<u64>,
     /// The reason why the alert's notifications are held back; empty if they are not.
     pub suppressed: String,
@@ -77,7 +82,9 @@ impl From<&Alert> for AlertRow {
 }
 
 open_enum! {
-    /// The state of an alert.
+    /// The state of an alert. `pending`: its condition holds, but not yet for long enough to fire.
+    /// `firing`: the condition has held for long enough. `resolved`: it has ended; this is reported
+    /// only when a rule file is tested against past metrics.
     AlertState {
         /// Its condition holds, but not yet for long enough.
         Pending = "pending",
@@ -96,10 +103,11 @@ pub fn severity_rank(severity: &str) -> u8 {
     }
 }
 
-/// A built-in rule, or one of a file.
+/// A rule that is built into orch, or an alerting or recording rule from a Prometheus rule file.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AlertRuleRow {
-    /// The name of the rule's alerts, or of the series that it records.
+    /// The name of the alerts that the rule raises. For a recording rule, the name of the metric
+    /// series that it records.
     pub name: String,
     /// The project of the rule's file; null for the cluster's rules and built-in ones.
     pub project: Option<String>,
@@ -111,7 +119,7 @@ pub struct AlertRuleRow {
     pub group: String,
     /// The rule's PromQL expression; for a built-in rule, its condition in words.
     pub expr: String,
-    /// How long the condition must hold, for example `5m`.
+    /// How long the rule's condition must hold before its alert fires, for example `5m`.
     pub r#for: String,
     /// The labels that the rule sets.
     pub labels: BTreeMap<String, String>,
@@ -126,7 +134,9 @@ pub struct AlertRuleRow {
 }
 
 open_enum! {
-    /// The state of an alert rule or a recording rule.
+    /// The state of a rule. `inactive`: it has no alerts. `pending`: it has alerts, but none fires
+    /// yet. `firing`: one of its alerts fires. `recording`: it is a recording rule, which raises no
+    /// alerts. `disabled`: it is a built-in rule that is switched off.
     AlertRuleState {
         /// It has no alerts.
         Inactive = "inactive",
@@ -140,22 +150,27 @@ open_enum! {
     }
 }
 
-/// A rule file that was stored or tested.
+/// The result of storing or testing a Prometheus rule file. A test evaluates the file's rules
+/// against past metrics, to show which alerts would have fired.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RuleFileReport {
     /// The file's name.
     pub file: String,
-    /// The file's project; null: its rules see the whole cluster.
+    /// The project to which the file belongs. Null if it belongs to the cluster, so that its rules
+    /// see the metrics of the whole cluster.
     pub project: Option<String>,
     /// The number of rules in the file.
     pub rules: u64,
     /// Warnings about the file, for example about metrics that have no series.
     pub warnings: Vec<String>,
-    /// The alerts that would have fired; only in a test.
+    /// The alerts that would have fired in the tested period. Filled only when the file is tested,
+    /// not when it is stored.
     pub alerts: Vec<AlertRow>,
-    /// The number of further alerts that are not listed; only in a test.
+    /// The number of further alerts that would have fired, but are left out of the list `alerts`.
+    /// Counted only when the file is tested.
     pub more: u64,
-    /// The reasons why rules fail; only in a test.
+    /// The reasons why rules of the file could not be evaluated. Filled only when the file is
+    /// tested, not when it is stored.
     pub errors: Vec<String>,
 }
 
@@ -164,7 +179,8 @@ pub struct RuleFileReport {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ListAlerts {
-    /// Only this project [default: all, and the cluster's own].
+    /// Only the alerts or rules of this project [default: those of all projects, and those of the
+    /// cluster itself].
     pub project: Option<String>,
     /// Only the rules, or the file, of this name.
     pub name: Option<String>,
@@ -185,14 +201,16 @@ pub struct RuleOwnerQuery {
     pub project: Option<String>,
 }
 
-/// A test of a rule file.
+/// Parameters for testing a rule file: its rules are evaluated against past metrics, to show which
+/// alerts would have fired.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct RuleTestQuery {
     /// The project [default: the whole cluster, or the caller's only project].
     pub project: Option<String>,
-    /// The start of the tested time, in RFC 3339 [default: a day ago].
+    /// The start of the past period against which the rules are tested, in RFC 3339 [default: a day
+    /// ago].
     #[param(value_type = Option<String>)]
     pub since: Option<Time>,
 }

@@ -10,7 +10,8 @@ use super::time::Time;
 use crate::model::allocation::{AllocStatus, TaskPhase};
 use crate::open_enum::open_enum;
 
-/// An allocation, or an unplaced replica (without ID and node).
+/// An allocation: one placement of a job's replica on a node. A replica that has no node yet also
+/// gets a row, without an ID and a node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct AllocationRow {
     /// The owning project.
@@ -24,7 +25,8 @@ pub struct AllocationRow {
     /// The allocation's task ID, if a Mesos framework has launched it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mesos_task_id: Option<String>,
-    /// The ID that the container had in Mesos, if it was adopted.
+    /// The Mesos task ID of the container, if Mesos started it and orch adopted it while it was
+    /// running.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub adopted_task_id: Option<String>,
     /// The node; absent if the replica is not placed.
@@ -41,29 +43,34 @@ pub struct AllocationRow {
     /// Whether the allocation has failed and will not be rescheduled.
     #[serde(default)]
     pub gave_up: bool,
-    /// The reason why the allocation moves to another node once its replacement is ready; absent if
-    /// it does not.
+    /// The reason why the replica is being moved to another node. This allocation runs until its
+    /// replacement there is ready. Absent if the replica is not being moved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moving: Option<String>,
-    /// The latest check results; empty before the first ones, and without checks.
+    /// The latest results of the allocation's health and readiness checks. Empty if the job has no
+    /// checks, or if they have no results yet.
     #[serde(default)]
     pub checks: Vec<CheckRow>,
     /// The container ID of the allocation's first task, or `pid:N` for a process.
     pub container_id: Option<String>,
-    /// The host port of each named port; the container's, if it is only on cluster networks.
+    /// The host port of each port that the job file names, by port name. If the allocation is only
+    /// on cluster networks (overlay networks across nodes), these are the ports in the container.
     pub ports: BTreeMap<String, u16>,
     /// The node's address, at which the allocation's ports are published.
     pub address: Option<String>,
-    /// The allocation's own address on cluster networks.
+    /// The allocation's own IP address on cluster networks, which are overlay networks across
+    /// nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network_address: Option<String>,
-    /// The addresses of ports that are reached at another one than the node's, by name.
+    /// For each port that is reached at an address other than the node's, that address, by port
+    /// name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub port_addresses: BTreeMap<String, String>,
     /// The total restarts of all tasks of the allocation.
     pub restarts: u32,
-    /// Restarts and reschedules of the allocation's replica in this version; absent if the same as
-    /// `restarts`, and once the allocation has ended.
+    /// How often the replica was restarted or rescheduled in this version of the job, counted over
+    /// this allocation and its earlier ones. Absent if that equals `restarts`, which counts only
+    /// this allocation, or if the allocation has ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replica_restarts: Option<u32>,
     /// The time when the last of the allocation's tasks started; absent until all have.
@@ -72,18 +79,22 @@ pub struct AllocationRow {
     pub created_at: Option<Time>,
     /// The allocation's current activity or error, or why it is not placed; may be empty.
     pub message: String,
-    /// A stable code for `message`, if it has one.
+    /// A stable, machine-readable code for the text in `message`, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
 }
 
 open_enum! {
-    /// The state of an allocation.
+    /// The state of an allocation. `pending`: its node has not reported on it yet, or it has no
+    /// node. `starting`: its tasks are being started, or wait for a restart. `running`: all its
+    /// tasks run. `stopping`, `stopped`: it was asked to stop, and is still running or has ended.
+    /// `complete`: all tasks of a batch job's replica exited with code 0. `failed`: its restart
+    /// attempts are used up. `lost`: its node is lost.
     AllocationState {
         Pending = "pending",
         Starting = "starting",
         Running = "running",
-        /// It has the order to stop, and has not ended yet.
+        /// The allocation was asked to stop, and has not ended yet.
         Stopping = "stopping",
         Stopped = "stopped",
         Complete = "complete",
@@ -116,7 +127,7 @@ pub struct AllocationStatus {
     pub tasks: Vec<TaskRow>,
     /// The resources that the allocation reserves on its node.
     pub reserved: Resources,
-    /// The numbers of the allocation's GPUs.
+    /// The device numbers of the node's GPUs that are assigned to the allocation.
     pub gpus: Vec<u32>,
     /// The reason why the allocation is being stopped; absent if it is not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -147,7 +158,7 @@ pub struct TaskRow {
     pub started_at: Option<Time>,
     /// The time of the task's last exit.
     pub finished_at: Option<Time>,
-    /// The exit code of the last run; 128 + N for signal N.
+    /// The exit code with which the task last exited. It is 128 + N if signal N ended the task.
     pub exit_code: Option<i32>,
     /// Whether the task was killed because it ran out of memory.
     pub oom_killed: bool,
@@ -160,7 +171,9 @@ pub struct TaskRow {
 }
 
 open_enum! {
-    /// The state of one task of an allocation.
+    /// The state of one task of an allocation. `pending`: nothing was done yet. `pulling`: its
+    /// image is being pulled. `starting`, `running`: it is being started, or runs. `waiting`: it
+    /// waits before the next attempt to start. `ended`: it has ended permanently.
     TaskRowState {
         Pending = "pending",
         Pulling = "pulling",
@@ -184,7 +197,7 @@ impl From<TaskPhase> for TaskRowState {
     }
 }
 
-/// The latest result of a check.
+/// The latest result of a task's health check or readiness check.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CheckRow {
     /// The task.
@@ -201,11 +214,12 @@ pub struct CheckRow {
 }
 
 open_enum! {
-    /// The kind of a check of a task.
+    /// The kind of a task's check. When a `health` check fails, the task is restarted. While a
+    /// `readiness` check fails, the task receives no traffic.
     CheckRowKind {
-        /// The task is restarted when it fails.
+        /// The task is restarted when this check fails.
         Health = "health",
-        /// The task receives no traffic while it fails.
+        /// The task receives no traffic while this check fails.
         Readiness = "readiness",
     }
 }
@@ -222,10 +236,10 @@ pub struct NoteRow {
     pub reason_code: Option<String>,
 }
 
-/// A log line, sent as one line of `application/x-ndjson`. The output of an allocation that can't be
-/// read, or not to its end, ends with a line that contains `error` instead of text. If its log no
-/// longer exists, that line comes after those that the servers keep of its end, without `at` and
-/// `stream`.
+/// A line of a task's output, sent as one line of `application/x-ndjson`. If the output of an
+/// allocation can't be read completely, its last line has `error` instead of text. If the
+/// allocation's log no longer exists, the servers first send the last lines that they have kept of
+/// it, without `at` and `stream`, and then the line with `error`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub struct LogLine {
     /// The line's timestamp: RFC 3339 with nanoseconds.
@@ -246,8 +260,8 @@ pub struct LogLine {
     /// The text without its line ending; invalid UTF-8 is replaced.
     #[serde(default)]
     pub line: String,
-    /// Whether the line has more than 64 KiB, and continues in the next one of the same task and
-    /// stream.
+    /// Whether the text was split because it is longer than 64 KiB. If true, it continues in the
+    /// next log line of the same task and stream.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub more: bool,
     /// The project.
@@ -262,20 +276,23 @@ pub struct LogLine {
     /// The line's level, if it has one: `trace`, `debug`, `info`, `warn`, `error` or `fatal`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level: Option<String>,
-    /// Whether the line is near a match, and does not match itself; only with `before` or `after`.
+    /// Whether the line does not match the search itself, and is sent only as context of a nearby
+    /// match. This occurs only if the request asked for context lines with `before` or `after`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub context: bool,
-    /// Whether lines of the same task were skipped before this one; only with `before` or `after`.
+    /// Whether lines of the same task were skipped between the previous line and this one. This
+    /// occurs only if the request asked for context lines with `before` or `after`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub gap: bool,
-    /// The lines that were left out, `earlier` or `later` ones; only with `note`.
+    /// Which lines were left out of the result: `earlier` or `later` ones. Present only on a line
+    /// that has a notice in `note` instead of output.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub omitted: Option<String>,
-    /// Whether the output no longer exists, so that another attempt does not help; only with `note`
-    /// or `error`.
+    /// Whether the requested output no longer exists, so that repeating the request does not help.
+    /// Set only on a line that has a `note` or an `error` instead of output.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub gone: bool,
-    /// Why the stream ends.
+    /// The reason why the allocation's output can't be read any further. Absent on ordinary lines.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
     /// A notice instead of output, for example that the replica is unreachable for now.
@@ -325,7 +342,8 @@ pub struct ExecExit {
     /// The process's exit code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub code: Option<i32>,
-    /// The reason why the command could not run, or that the agent was lost.
+    /// The reason why there is no exit code: the command could not run, or contact with the node's
+    /// agent was lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }

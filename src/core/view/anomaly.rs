@@ -24,14 +24,16 @@ pub struct AnomalyQuery {
     pub consistency: ConsistencyChoice,
 }
 
-/// The anomalies that are kept.
+/// The anomalies that the cluster still stores. An anomaly is a period in which a metric of a
+/// service was outside its expected range.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct AnomalyList {
     /// The anomalies, newest first.
     pub items: Vec<AnomalyRow>,
 }
 
-/// A time in which a measurement of a service was outside its expected range.
+/// An anomaly: a period in which a metric of a service was outside its expected range. That range
+/// comes from the service's own past, or, for one replica, from the service's other replicas.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct AnomalyRow {
     /// The owning project.
@@ -41,7 +43,8 @@ pub struct AnomalyRow {
     /// The measurement: `cpu` (cores per replica), `memory` (bytes per replica), `requests`,
     /// `errors` (both per second) or `latency` (seconds).
     pub signal: String,
-    /// The replica that differs from its siblings; absent if the service differs from its past.
+    /// The number of the replica whose metric differs from that of the other replicas. Absent if
+    /// the service as a whole differs from its own past.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replica: Option<u32>,
     /// The value when the anomaly was detected.
@@ -50,7 +53,7 @@ pub struct AnomalyRow {
     pub expected_low: f64,
     /// The highest value that was expected when the anomaly was detected.
     pub expected_high: f64,
-    /// Whether value and range are averages over an hour.
+    /// Whether the measured `value` and the expected range are averages over an hour.
     pub hourly_average: bool,
     /// The start of the first measurement outside the range.
     pub started_at: Time,

@@ -8,24 +8,28 @@ use super::query::ConsistencyChoice;
 /// The header of a downloaded archive with its SHA-256 checksum, in hexadecimal digits.
 pub const CHECKSUM_HEADER: &str = "orch-sha256";
 
-/// The artifacts of a step, or of one cell of its matrix.
+/// The artifacts of one step of a workflow's run: the files that the step has stored. A step with a
+/// `matrix` runs once for each combination of values, called a cell, and each cell has its own set
+/// of artifacts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ArtifactSet {
     /// The step.
     pub step: String,
-    /// The cell, from 0; absent without a matrix.
+    /// The number of the cell (one combination of the step's `matrix` values), from 0. Absent if
+    /// the step has no matrix.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cell: Option<u32>,
     /// The stored files and symbolic links, by path.
     pub files: Vec<ArtifactFile>,
-    /// Whether there are more files than are listed; the archive has all.
+    /// Whether there are more files than `files` lists. A download of the artifacts as a tar
+    /// archive has all of them.
     pub truncated: bool,
     /// The reason why the files can't be listed: they are lost, or their servers are unreachable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }
 
-/// A file that a step has kept.
+/// A file that a step of a workflow has stored as an artifact.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ArtifactFile {
     /// The file's path, relative to the step's working directory.
@@ -46,7 +50,9 @@ pub struct ListArtifacts {
     pub project: Option<String>,
     /// Only the artifacts of this step.
     pub step: Option<String>,
-    /// The maximum number of steps and cells; a page may have fewer, and still not be the last.
+    /// The maximum number of rows on a page. There is one row for each step, or for each
+    /// combination of a step's `matrix` values. A page with fewer rows is not necessarily the last
+    /// one.
     pub limit: Option<usize>,
     /// The `next_cursor` of the previous page.
     pub cursor: Option<String>,
@@ -54,7 +60,7 @@ pub struct ListArtifacts {
     pub consistency: ConsistencyChoice,
 }
 
-/// Parameters of a download.
+/// Parameters for downloading the artifacts (stored files) of a step of a workflow's run.
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct DownloadArtifacts {
@@ -62,7 +68,8 @@ pub struct DownloadArtifacts {
     pub project: Option<String>,
     /// The step.
     pub step: String,
-    /// The cell, if the step has a matrix.
+    /// If the step has a `matrix`, the number of the cell (one combination of its values) whose
+    /// files to download, from 0.
     pub cell: Option<u32>,
     /// The path of one file to download; without it, all files as a tar archive.
     pub path: Option<String>,

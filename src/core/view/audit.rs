@@ -9,24 +9,26 @@ use utoipa::{IntoParams, ToSchema};
 use super::open_enum::open_enum;
 use super::time::Time;
 
-/// A row of a server's audit log.
+/// A row of a server's audit log. Most rows record a request: its caller, what it asked for, and
+/// its outcome. Each row has a hash that chains it to the previous row.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AuditRow {
-    /// The row's number: from 1 without gaps, on each server.
+    /// The row's number. Each server numbers its own rows, from 1 and without gaps.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub number: u64,
     /// When the request was answered.
     pub at: Time,
     /// The server that wrote the row.
     pub server: String,
-    /// The kind of the row. `request` is of the REST API, and `call` of a member over gRPC. The
-    /// others are about the log itself: `file` at the beginning of each file, `torn` after a row
-    /// that was being written when the server was killed, `lost` after rows that could not be
-    /// written or were cut off, `altered` after another program has moved, removed or changed a
-    /// file.
+    /// The kind of the row. `request` records a request to the REST API, and `call` a gRPC call by
+    /// a server, agent or proxy. The others are about the log itself: `file` begins each log file,
+    /// `torn` follows a row that was being written when the server was killed, `lost` follows rows
+    /// that could not be written or were cut off, and `altered` reports that another program has
+    /// moved, removed or changed a log file.
     pub kind: AuditRowKind,
-    /// The name of the API token, `everybody`, or the member, for example `agent n1`; absent if no
-    /// valid token or certificate was shown.
+    /// The caller: the name of its API token, `everybody` for a request without a token, or a
+    /// server, agent or proxy, for example `agent n1`. Absent if no valid token or certificate was
+    /// shown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub who: Option<String>,
     /// The address that the request came from.
@@ -35,8 +37,8 @@ pub struct AuditRow {
     /// Method and path with its query, or the gRPC method. Values that could be secret are left out.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub what: String,
-    /// The HTTP status; of a gRPC call the one with the same meaning. Absent if the client closed the
-    /// connection before the answer.
+    /// The HTTP status of the response. For a gRPC call, the HTTP status that corresponds to its
+    /// gRPC status. Absent if the client closed the connection before the response.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub status: Option<u16>,
     /// The error code, if the request failed.
@@ -48,27 +50,33 @@ pub struct AuditRow {
     /// The jobs that the request changed, with their new versions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub jobs: Vec<AuditedJob>,
-    /// What the request changed, or tried to: for example `role`, `subject` and `project` of a
-    /// binding. Never the value of a secret or variable.
+    /// What the request changed or tried to change, as named values: for example the `role`,
+    /// `subject` and `project` of a role binding. This never includes the value of a secret or
+    /// variable.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub details: BTreeMap<String, Value>,
-    /// The index that identifies the change: for a variable that of this write, for a member that
-    /// of its admission, otherwise that of the last log entry that the request wrote.
+    /// The index that identifies the change. For a write of a variable, it is the index of that
+    /// write. For a server, agent or proxy that joins, it is the index of its admission. Otherwise
+    /// it is the index of the last Raft log entry that the request wrote.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub index: Option<u64>,
-    /// The number of refused requests or lost rows that this row stands for; absent: one.
+    /// If this row summarizes several refused requests or lost rows, their number. Absent if the
+    /// row stands for only one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub count: Option<u64>,
-    /// The time of the last request or row that `count` includes.
+    /// If this row summarizes several refused requests or lost rows, the time of the last of them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<Time>,
-    /// The hash of the last row of the previous file; only at the beginning of a file.
+    /// The hash of the last row of the previous log file. Present only in the row that begins a
+    /// file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous: Option<String>,
-    /// The number of files that the server keeps; only at the beginning of a file.
+    /// The number of audit log files that the server keeps. Present only in the row that begins a
+    /// file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keeps: Option<u64>,
-    /// The SHA-256 digest of the previous row's hash and of this row up to this field.
+    /// The SHA-256 digest that chains the rows, so that changes to the log can be detected. It
+    /// covers the previous row's hash, and this row's text up to this field.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub hash: String,
 }
@@ -84,7 +92,10 @@ impl AuditRow {
 }
 
 open_enum! {
-    /// What a row of the audit log records.
+    /// What a row of the audit log records. `request`: an API request. `call`: a gRPC call by a
+    /// server, agent or proxy. `file`: the beginning of a log file. `torn`: the previous row was
+    /// being written when the server was killed. `lost`: rows could not be written, or were cut
+    /// off. `altered`: another program has moved, removed or changed a log file.
     AuditRowKind {
         /// A request of an API.
         Request = "request",
@@ -138,13 +149,14 @@ pub struct AuditedJob {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ReadAudit {
-    /// Only rows of this token or member, for example `ci` or `n1`.
+    /// Only rows whose caller is the token, server, agent or proxy of this name, for example `ci`
+    /// or `n1`.
     pub who: Option<String>,
     /// Only rows with this text in the request, in a detail (`role=admin`), in the name of a changed
     /// job, or in the error code.
     pub what: Option<String>,
     /// Only rows since this time (RFC 3339).
     pub since: Option<Time>,
-    /// Only the newest rows, this many [default: 200].
+    /// Return only this many of the newest rows [default: 200].
     pub limit: Option<usize>,
 }

@@ -9,24 +9,30 @@ use crate::model::autoscale::{
 };
 use crate::model::time::Millis;
 
-/// The last decision about an autoscaled service.
+/// The autoscaler's last decision about the number of replicas of a service.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct AutoscaleStatus {
     /// The minimum number of replicas.
     pub min: u32,
     /// The maximum number of replicas.
     pub max: u32,
-    /// The decision as a sentence: the number of replicas, why, and what holds it back.
+    /// The decision as a sentence: the number of replicas, the reason for that number, and any
+    /// limit that prevents further scaling.
     pub sentence: String,
-    /// The cause of the decision: `submitted`, `load`, `minimum`, `schedule`, `forecast`, `idle`,
-    /// `requested`, `pinned`, `unpinned` or `stabilizing`.
+    /// What has set the number of replicas: `submitted` (the job's submission), `load` (measured
+    /// load), `minimum` (the service's minimum), `schedule` (its scaling schedule), `forecast`
+    /// (predicted load), `idle` (it had no requests), `requested` (it had requests), `pinned` (a
+    /// number was fixed by hand), `unpinned` (that has ended) or `stabilizing` (the autoscaler is
+    /// waiting before it scales down).
     pub cause: String,
-    /// The limit that holds scaling back: `max`, `quota`, `unplaced` or `no_measurements`.
+    /// What keeps the service from the number of replicas that it needs: `max` (its maximum),
+    /// `quota` (its project's quota), `unplaced` (replicas find no node) or `no_measurements` (it
+    /// is not scaled down while metrics are missing).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held_back_by: Option<String>,
     /// The time when the decision was made.
     pub decided_at: Time,
-    /// When autoscaling resumes, if the number is pinned.
+    /// If the number of replicas was fixed by hand (pinned), the time when autoscaling resumes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pinned_until: Option<Time>,
 }

@@ -8,29 +8,33 @@ use utoipa::ToSchema;
 
 use crate::open_enum::open_enum;
 
-/// A request to start a backfill.
+/// A request to start a backfill, which runs a scheduled workflow once for each time that its
+/// schedule has in a past period.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StartBackfill {
     /// The workflow.
     pub job: String,
-    /// The first day or time, in the zone of the schedule, for example `2026-06-01`.
+    /// The first day or time of the period, in the time zone of the workflow's schedule, for
+    /// example `2026-06-01`.
     pub from: String,
-    /// The last day or time, inclusive.
+    /// The last day or time of the period, inclusive.
     pub until: String,
     /// How many runs may run at the same time; 1 by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parallel: Option<u32>,
-    /// Whether cached steps run too.
+    /// Whether to run every step, even one that could reuse the cached result of an earlier run.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub no_cache: bool,
-    /// Values for inputs, instead of those of the trigger.
+    /// Values for the workflow's inputs, by name. They override the values that the workflow's
+    /// trigger sets.
     #[serde(default)]
     #[schema(value_type = Object)]
     pub inputs: BTreeMap<String, Value>,
 }
 
-/// The progress of a backfill.
+/// The progress of a backfill, which runs a scheduled workflow once for each time that its schedule
+/// has in a past period.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackfillStatus {
     /// The backfill's number among those of its workflow, from 1.
@@ -39,18 +43,19 @@ pub struct BackfillStatus {
     pub state: BackfillState,
     /// The backfill's state and progress as a sentence.
     pub message: String,
-    /// The number of scheduled times that the backfill covers.
+    /// The number of scheduled times in the backfill's period. The workflow runs once for each.
     pub total: u32,
-    /// The number of times whose run has succeeded.
+    /// The number of scheduled times for which the workflow's run has succeeded.
     pub succeeded: u32,
-    /// The number of times whose run has failed or was cancelled.
+    /// The number of scheduled times for which the workflow's run has failed or was cancelled.
     pub failed: u32,
-    /// The first 100 times whose run has failed or was cancelled.
+    /// The scheduled times for which the workflow's run has failed or was cancelled. Only the first
+    /// 100 are listed.
     pub failed_times: Vec<String>,
 }
 
 open_enum! {
-    /// The state of a backfill.
+    /// The state of a backfill, which runs a workflow for the past times of its schedule.
     BackfillState {
         Running = "running",
         Succeeded = "succeeded",

@@ -10,19 +10,25 @@ use crate::open_enum::open_enum;
 use crate::time::Time;
 use crate::volume::VolumeCopyState;
 
-/// The settings of a backup. Those that are left out get their defaults.
+/// The settings of a backup: a schedule that saves volumes, or the cluster's state, as snapshots in
+/// a restic repository. Each execution is called a run. Settings that are left out get their
+/// defaults.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct BackupSettings {
-    /// The repository: `s3:https://HOST/BUCKET/PATH`, or `NODE:/DIRECTORY`.
+    /// The location of the restic repository that stores the snapshots:
+    /// `s3:https://HOST/BUCKET/PATH`, or `NODE:/DIRECTORY` for a directory on a node.
     pub to: String,
-    /// S3's region [default: the one in a host name of Amazon, or us-east-1].
+    /// The region of the S3 bucket [default: the region in the host name if that is one of
+    /// Amazon's, otherwise us-east-1].
     pub region: Option<String>,
-    /// Whether to save the cluster's state and keyring, and no volumes.
+    /// Whether the backup saves the cluster's state and its keyring (the keys that encrypt secrets)
+    /// instead of volumes.
     pub cluster: bool,
     /// Whether to save the volumes of all projects.
     pub all_projects: bool,
-    /// The volumes to save [default: all that are not disposable].
+    /// The names of the volumes to save [default: all named volumes except disposable ones, such as
+    /// caches that job files mark with `disposable: true`, and those of system jobs].
     pub volumes: Vec<String>,
     /// The time between runs [default: 1h for the cluster, 24h for volumes].
     pub every: Option<String>,
@@ -32,38 +38,47 @@ pub struct BackupSettings {
     pub zone: Option<String>,
     /// How long snapshots are kept [default: 14d].
     pub keep: Option<String>,
-    /// How many of the last snapshots are kept at any age [default: 3].
+    /// How many of the newest snapshots of each volume are kept, however old they are [default: 3].
     pub keep_last: Option<u32>,
-    /// For how many weeks with snapshots the last one of each is kept; needs format 5.
+    /// Keep the last snapshot of each week, for this many of the latest weeks that have a snapshot.
+    /// Needs log format 5, which a cluster uses once all its servers support it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep_weekly: Option<u32>,
-    /// For how many months with snapshots the last one of each is kept; needs format 5.
+    /// Keep the last snapshot of each month, for this many of the latest months that have a
+    /// snapshot. Needs log format 5, which a cluster uses once all its servers support it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep_monthly: Option<u32>,
-    /// For how many years with snapshots the last one of each is kept; needs format 5.
+    /// Keep the last snapshot of each year, for this many of the latest years that have a snapshot.
+    /// Needs log format 5, which a cluster uses once all its servers support it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep_yearly: Option<u32>,
-    /// A shell command for each job, which runs first in each of the job's replicas.
+    /// Shell commands by job name, for example to dump a database. Each command runs in every
+    /// replica of its job before the job's volumes are saved.
     pub before: BTreeMap<String, String>,
-    /// Whether to read volumes while they are in use, without a local copy or a pause.
+    /// Whether to read all volumes directly while their jobs keep running. Otherwise each volume is
+    /// first copied on its node, and its job is paused briefly so that the copy is consistent.
     pub live: bool,
-    /// The volumes that are read in that way, each into a snapshot of its own. With
-    /// `all_projects`, a name can be `PROJECT/NAME`.
+    /// The volumes to read directly while their jobs keep running, without a pause. Each gets a
+    /// snapshot of its own. If the backup saves the volumes of all projects, a name can be
+    /// `PROJECT/NAME`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub live_volumes: Vec<String>,
-    /// The volumes that are left out.
+    /// The names of the volumes that the backup does not save.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub exclude_volumes: Vec<String>,
-    /// The longest duration of a job's command in `before` [default: `timeout`].
+    /// How long each shell command in `before` may run [default: the `timeout` of the whole run].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub before_timeout: Option<String>,
-    /// The longest pause of a job [default: 30s].
+    /// How long a job may be paused while its volumes are copied. After that, the job resumes and
+    /// the run fails [default: 30s].
     pub max_pause: Option<String>,
     /// The longest duration of a run [default: 24h].
     pub timeout: Option<String>,
 }
 
-/// A request to add or replace a backup. For the same target, secrets that are left out stay.
+/// A request to add or replace a backup, which saves volumes or the cluster's state on a schedule.
+/// If an existing backup keeps its repository, credentials that are left out keep their stored
+/// values.
 #[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PutBackup {
@@ -80,7 +95,8 @@ pub struct PutBackup {
     pub session_token: Option<String>,
 }
 
-/// A backup.
+/// A backup: a schedule that saves volumes, or the cluster's state, as snapshots in a restic
+/// repository. Each execution is called a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupRow {
     /// The backup's name.
@@ -89,7 +105,8 @@ pub struct BackupRow {
     pub project: String,
     /// The backup's settings, with all defaults.
     pub settings: BackupSettings,
-    /// The caller that has last put the backup with its password; none if that is not known.
+    /// The backup's author: the last caller that created or replaced the backup and gave the
+    /// repository's password. Not set if that caller is unknown.
     #[serde(default)]
     pub author: Option<String>,
     /// What the backup saves, in words.
@@ -106,43 +123,51 @@ pub struct BackupRow {
     pub next_run_at: Option<Time>,
     /// The backup's last runs, newest first.
     pub runs: Vec<BackupRunRow>,
-    /// The copies of volumes that the backup saves, the one with the oldest backup first.
+    /// The volumes that the backup saves, with one row for each node that has data of a volume. The
+    /// row that was last saved longest ago comes first.
     pub volumes: Vec<BackupVolumeRow>,
     /// Warnings about what the backup does not protect.
     pub warnings: Vec<String>,
-    /// The volumes that have lost most of their data; each is in `warnings` too.
+    /// The volumes in which a run has found much less data than in earlier snapshots, which
+    /// suggests a loss of data. Each also has a message in `warnings`.
     #[serde(default)]
     pub losses: Vec<BackupLossRow>,
-    /// The warnings about other clusters and held snapshots; each is in `warnings` too.
+    /// The warnings that another cluster writes to the same repository, or that old snapshots are
+    /// kept until an operator accepts their expiry. Each is in `warnings` too.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub expiry_warnings: Vec<String>,
 }
 
-/// A volume that has lost most of its data. Its last full snapshot does not expire.
+/// A volume in which a backup has found much less data than before, which suggests a loss of data.
+/// The last snapshot that has all the data does not expire, so that it can be restored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupLossRow {
-    /// The volume's name in the engine.
+    /// The volume's name in the container engine, such as Docker.
     pub volume: String,
     /// The node that last saved the volume.
     pub node: String,
-    /// The ID of the volume's last full snapshot.
+    /// The ID of the last snapshot that has all of the volume's data, from before the loss.
     pub snapshot: String,
-    /// The time of that snapshot.
+    /// The time of the last snapshot that has all of the volume's data.
     pub snapshot_at: Time,
-    /// The volume's size in that snapshot, in bytes.
+    /// The volume's size in the last snapshot that has all of its data, in bytes.
     pub bytes_before: u64,
     /// The volume's size in the first snapshot that shows the loss, in bytes.
     pub bytes_after: u64,
 }
 
 open_enum! {
-    /// The state of a backup.
+    /// The state of a scheduled backup. `pending`: it has not run yet. `running`: a run is in
+    /// progress. `succeeded`, `failed`: the outcome of its last run. `late`: a run is overdue.
+    /// `paused`: it waits for a run to be started by hand, so that you can restore from its
+    /// repository first. `suspended`: no run starts, because the caller that set up the backup has
+    /// lost its token or a required permission.
     BackupState {
         /// It has not run yet.
         Pending = "pending",
         Running = "running",
         Paused = "paused",
-        /// Its author has lost the token or a permission.
+        /// The caller that set up the backup has lost its token or a required permission.
         Suspended = "suspended",
         Failed = "failed",
         /// A run is overdue.
@@ -151,7 +176,7 @@ open_enum! {
     }
 }
 
-/// A run of a backup.
+/// A run of a backup: one execution, which saves volumes or the cluster's state as snapshots.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupRunRow {
     /// The run's ID.
@@ -162,22 +187,28 @@ pub struct BackupRunRow {
     pub started_at: Time,
     /// The time when the run ended.
     pub ended_at: Option<Time>,
-    /// The number of copies of volumes that the run has saved, or 1 for the cluster.
+    /// The number of volumes that the run has saved; a volume counts once for each node on which it
+    /// was saved. For a backup of the cluster's state, this is 1.
     pub saved: u64,
     /// The size of the saved data, in bytes.
     pub bytes: u64,
-    /// The bytes that the run has written to the target for the saved data.
+    /// The number of bytes that the run has written to the repository. Backups are incremental, so
+    /// this can be much less than the size of the saved data.
     pub uploaded_bytes: u64,
-    /// The longest pause of a job, in milliseconds.
+    /// The longest time for which the run paused a job to copy its volumes, in milliseconds.
     pub pause_ms: u64,
     /// The run's first errors.
     pub errors: Vec<String>,
-    /// The first of the live volumes whose snapshots may be torn.
+    /// The volumes that were read without pausing their jobs, and whose snapshots may be
+    /// inconsistent because files changed meanwhile. If there are many, only the first ones are
+    /// listed.
     #[serde(default)]
     pub changed: Vec<BackupChangedRow>,
-    /// A warning about a loss of data, or about what the run has left for a later one.
+    /// A warning that a volume seems to have lost data, or that the run has left work for a later
+    /// run.
     pub warning: Option<String>,
-    /// The snapshots that the run has removed, if any. Below format 5, `warning` names them.
+    /// The expired snapshots that the run has removed, if any. While the cluster uses a log format
+    /// older than 5, they are reported in the text of `warning` instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub removed: Option<BackupRemovedRow>,
 }
@@ -187,22 +218,24 @@ pub struct BackupRunRow {
 pub struct BackupRemovedRow {
     /// The number of snapshots.
     pub count: u64,
-    /// The time of the oldest one.
+    /// The time when the oldest of the removed snapshots was taken.
     pub oldest_at: Time,
-    /// The time of the newest one.
+    /// The time when the newest of the removed snapshots was taken.
     pub newest_at: Time,
 }
 
-/// A volume that was read while it was in use, and whose snapshot may be torn.
+/// A volume that a backup read without pausing its job. Its snapshot may be inconsistent, because
+/// files may have changed while they were read.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupChangedRow {
-    /// The volume's name in the engine.
+    /// The volume's name in the container engine, such as Docker.
     pub volume: String,
     /// The volume's node.
     pub node: String,
-    /// The number of files that changed, appeared or vanished; null if the agent can't check that.
+    /// The number of files that changed, appeared or vanished while the volume was read. Null if
+    /// the node's agent is too old to check that.
     pub count: Option<u64>,
-    /// The first of their paths.
+    /// The paths of the files that changed, appeared or vanished. Only the first ones are listed.
     pub paths: Vec<String>,
 }
 
@@ -215,31 +248,34 @@ open_enum! {
     }
 }
 
-/// The copy of a volume that a backup saves.
+/// A volume that a backup saves. A named volume can have separate data on several nodes; its data
+/// on one node is called a copy, and each copy has its own row.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupVolumeRow {
-    /// The volume's name in the engine.
+    /// The volume's name in the container engine, such as Docker.
     pub name: String,
-    /// The copy's node.
+    /// The node that has this copy of the volume.
     pub node: String,
     /// The time when any backup last saved the copy.
     pub last_backup_at: Option<Time>,
-    /// The backup that last saved the copy, if it is not this one.
+    /// The name of the backup that last saved this copy of the volume, if that was another backup
+    /// than the one whose status lists this row.
     pub saved_by: Option<String>,
     /// The copy's state, as in the list of volumes.
     pub status: VolumeCopyState,
 }
 
-/// The outcome of a write.
+/// The result of a request that changes a backup or starts a run of it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupWritten {
-    /// The ID of the run that has begun.
+    /// The ID of the backup's run that the request has started, if it has started one.
     pub run: Option<u64>,
-    /// After a `PUT`, the number of snapshots that a run would expire now, and that stay until
-    /// `accept_expiry`; absent if it is not known.
+    /// After a `PUT` of the backup, the number of existing snapshots that its new retention
+    /// settings would remove. They are kept until you start a run with `accept_expiry`. Absent if
+    /// the number is not known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held_snapshots: Option<u64>,
-    /// After a `PUT`, the warnings about its retention.
+    /// After a `PUT` of the backup, warnings about its settings for how long snapshots are kept.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
@@ -253,28 +289,33 @@ pub struct BackupSnapshots {
     pub damaged: u64,
 }
 
-/// A snapshot of restic's: the cluster, or volumes of one node at one moment.
+/// A snapshot in a backup's restic repository. It has either the cluster's state, or volumes of one
+/// node as they were at one moment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupSnapshotRow {
     /// The first digits of the snapshot's ID, as restic shows them.
     pub id: String,
-    /// The snapshot's time: it has all that was written before then.
+    /// The time of the snapshot. The snapshot has all data that was written before this time.
     pub at: Time,
     /// The node or server that the snapshot comes from.
     pub host: String,
-    /// The names of the snapshot's volumes, or `cluster`.
+    /// The names of the volumes in the snapshot, or `cluster` if it has the cluster's state.
     pub contents: Vec<String>,
-    /// Whether files changed while a live run read them. Agents before 0.5.0 don't record that.
+    /// Whether the snapshot may be inconsistent, because its job was not paused and files changed
+    /// while they were read. Agents older than 0.5.0 don't record that.
     #[serde(default)]
     pub may_be_torn: bool,
     /// The size of the snapshot's contents, in bytes.
     pub bytes: u64,
-    /// Whether the snapshot is of a copy that was reset or removed, or of another cluster.
+    /// Whether the snapshot is of data that this cluster does not currently have: the volume's data
+    /// on that node has been reset or removed since, or the snapshot comes from another cluster.
     pub earlier: bool,
-    /// The ID of the cluster that has made the snapshot; absent if an agent before 0.5.0 has.
+    /// The ID of the cluster that made the snapshot. Absent if the snapshot was made by an agent
+    /// older than version 0.5.0, which does not record the ID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<String>,
-    /// In a backup's list, whether that is this cluster.
+    /// Whether the snapshot was made by the cluster that answers this request. Set only in the list
+    /// of a backup's snapshots.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub own: bool,
 }
@@ -283,11 +324,12 @@ pub struct BackupSnapshotRow {
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RestoreBackup {
-    /// The volume's name in the engine, or in a job's file.
+    /// The volume to restore, by its name in the container engine (such as Docker) or by its name
+    /// in a job file.
     pub volume: String,
-    /// The snapshot [default: the last one of the volume].
+    /// The ID of the snapshot to restore from [default: the newest snapshot of the volume].
     pub snapshot: Option<String>,
-    /// The node [default: the one that has or had the volume].
+    /// The node on which to restore the volume [default: the node that has or had the volume].
     pub node: Option<String>,
     /// Another name for the restored volume.
     pub name: Option<String>,
@@ -305,8 +347,9 @@ pub struct RestoreBackup {
 pub struct RestoreBackupQuery {
     /// The backup's project [default: default].
     pub project: Option<String>,
-    /// Whether to answer with 202 as soon as the restore is recorded. Ignored below format 5;
-    /// servers up to 0.4.0 refuse it with 400.
+    /// Whether to answer with 202 as soon as the restore is recorded, instead of waiting for its
+    /// end. Ignored while the cluster uses a log format older than 5. Servers up to version 0.4.0
+    /// refuse the parameter with 400.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub detach: bool,
 }
@@ -318,10 +361,12 @@ pub struct BackupRestored {
     pub volume: crate::volume::VolumeRestored,
     /// The snapshot that the volume's contents come from.
     pub snapshot: BackupSnapshotRow,
-    /// The first of the paths that could not be read from a damaged snapshot.
+    /// The paths that could not be restored because the snapshot is damaged. If there are many,
+    /// only the first ones are listed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unread: Vec<String>,
-    /// The number of all those paths; absent if the volume is whole.
+    /// The total number of paths that could not be restored because the snapshot is damaged. Absent
+    /// if the volume was restored completely.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unread_count: Option<u64>,
 }
@@ -329,10 +374,10 @@ pub struct BackupRestored {
 /// A restore from a backup that has begun.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupRestoreStarted {
-    /// The restore's record.
+    /// The cluster's record of the restore, by whose ID you can follow or cancel it.
     #[serde(flatten)]
     pub operation: crate::volume_operation::OperationRow,
-    /// The volume, as it is if the restore succeeds.
+    /// A description of the volume as it will be if the restore succeeds.
     pub volume: crate::volume::VolumeRestored,
     /// The snapshot that the volume's contents come from.
     pub snapshot: BackupSnapshotRow,
@@ -352,10 +397,13 @@ pub struct BackupProject {
 pub struct RunBackup {
     /// The backup's project [default: default].
     pub project: Option<String>,
-    /// A volume in `losses` whose loss is intended, so that its earlier snapshots can expire.
+    /// The name of a volume that the backup reports in `losses` because it has lost much of its
+    /// data. This confirms that the loss is intended, so that the snapshots from before it can
+    /// expire.
     pub accept_loss: Option<String>,
-    /// Whether to let all existing snapshots expire by the retention, also those of other clusters,
-    /// and to accept that the snapshots which were reported as missing are gone.
+    /// Whether to let the backup's retention settings remove any existing snapshot, including those
+    /// that other clusters made. This also confirms that snapshots which were reported as missing
+    /// are gone for good.
     #[serde(default)]
     pub accept_expiry: bool,
 }

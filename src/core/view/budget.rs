@@ -8,22 +8,26 @@ use utoipa::{IntoParams, ToSchema};
 use super::query::ConsistencyChoice;
 use super::time::Time;
 
-/// What a project, a workflow, a run or a step has spent.
+/// What a project, a workflow, one run of a workflow, or one step has spent. Spending is counted in
+/// named amounts: `cost` is money, and steps can report others, such as `tokens`. A budget sets
+/// limits on these amounts.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 pub struct Spending {
     /// The project.
     pub project: String,
-    /// The workflow; empty for a whole project.
+    /// The name of the workflow. Empty if the row covers a whole project.
     pub job: String,
-    /// The number of the run; none for several.
+    /// The number of the workflow's run. Null if the row covers several runs.
     pub run: Option<u32>,
-    /// The step; empty for all.
+    /// The name of the step. Empty if the row covers all steps.
     pub step: String,
-    /// The amounts by name: `cost`, and what steps have reported.
+    /// The amounts spent, by name: `cost`, and any amounts that steps have reported, such as
+    /// `tokens`.
     pub spent: BTreeMap<String, f64>,
-    /// The amounts that running steps have left of their estimates.
+    /// The amounts that running steps are still expected to spend, by name: their estimated
+    /// spending minus what they have spent so far.
     pub reserved: BTreeMap<String, f64>,
-    /// The limits of the budget, by name; empty if there is no budget.
+    /// The budget's limit for each amount, by the amount's name. Empty if there is no budget.
     pub limits: BTreeMap<String, f64>,
     /// The period of a project's budget: `day`, `week` or `month`.
     pub period: Option<String>,
@@ -31,30 +35,36 @@ pub struct Spending {
     pub message: String,
 }
 
-/// The costs of runs. Each list starts with the most expensive.
+/// A report of what the runs of workflows have cost. Spending is counted in named amounts: `cost`
+/// is money, and steps can report others, such as `tokens`. Each list starts with the most
+/// expensive entry.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct CostReport {
-    /// The start of the report: midnight in UTC before the time that was asked for.
+    /// The start of the reported period: the requested start time, rounded down to midnight UTC.
     pub since: Time,
-    /// The unit of `cost`, from `orch/prices`; may be empty.
+    /// The currency of all costs, as set in the cluster's variable `orch/prices`. May be empty.
     pub currency: String,
-    /// Whether `orch/prices` is set; if not, `cost` has only what steps report.
+    /// Whether prices for resources are set in the cluster's variable `orch/prices`. If they are
+    /// not, the amount `cost` includes only the costs that steps report themselves.
     pub has_prices: bool,
-    /// The sums of the amounts since `since`, by name.
+    /// The total of each amount over the reported period, by the amount's name.
     pub total: BTreeMap<String, f64>,
     /// The cost in this calendar month.
     pub month: f64,
     /// The projected cost at the end of this month, at its daily average so far.
     pub projection: f64,
-    /// The total and the projection in words.
+    /// The total spending, and the projected cost at the end of the month, in words.
     pub message: String,
-    /// The budgets of projects in their current periods; empty with `job`.
+    /// The budget of each project, with its spending in the budget's current day, week or month.
+    /// Empty if the request asked for one workflow with the parameter `job`.
     pub budgets: Vec<Spending>,
-    /// The spending of each workflow, without the workflows that it starts.
+    /// The spending of each workflow. What other workflows spend when it starts them is not
+    /// included.
     pub workflows: Vec<Spending>,
-    /// The spending of each step, without the workflows that it starts.
+    /// The spending of each step. What other workflows spend when it starts them is not included.
     pub steps: Vec<Spending>,
-    /// The most expensive runs that are still kept, each with the runs that it has started.
+    /// The most expensive runs that the cluster still stores. The spending of a run includes that
+    /// of the runs which it has started.
     pub runs: Vec<Spending>,
 }
 
@@ -93,29 +103,32 @@ pub struct CostQuery {
     pub consistency: ConsistencyChoice,
 }
 
-/// Higher limits for a run.
+/// A request to raise the spending limits of one run of a workflow, or of one of its steps.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RaiseBudget {
-    /// The step that has the budget; none: the run.
+    /// The step whose budget to raise. If this is absent, the budget of the whole run is raised.
     pub step: Option<String>,
-    /// The new totals, by name.
+    /// The new limits, by the name of the amount, such as `cost`. Each is the new total, not an
+    /// increase.
     pub limits: BTreeMap<String, f64>,
 }
 
-/// Changes of a project's budget; what is not named stays.
+/// Changes of a project's budget, which limits what its workflows may spend in each period.
+/// Settings that are left out are not changed.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SetBudget {
-    /// Limits by name; null removes one.
+    /// The new limits, by the name of the amount that they limit, such as `cost`. Null removes a
+    /// limit.
     pub limits: BTreeMap<String, Option<f64>>,
     /// The budget's period: `day`, `week` or `month`.
     pub period: Option<String>,
-    /// The percentages of a limit that cause a warning.
+    /// The percentages of a limit at which a warning is given when spending reaches them.
     #[schema(value_type = Option<Vec<u32>>)]
     pub warn: Option<Vec<u8>>,
-    /// The action at a limit: with `fail` runs fail, and with `approve` they wait for a higher
-    /// limit or the next period.
+    /// What happens to the project's runs when a limit is reached. With `fail`, they fail. With
+    /// `approve`, they wait until the limit is raised or the next period begins.
     #[serde(rename = "else")]
     pub otherwise: Option<String>,
 }

@@ -6,15 +6,18 @@ use utoipa::ToSchema;
 use crate::model::run::RunId;
 use crate::model::workflow::{CacheKeyPart, CacheMiss};
 
-/// The outcome of a cell's cache lookup.
+/// Whether a step of a workflow reused the cached result of an earlier run (a hit), or had to run
+/// (a miss). A step with a `matrix` has this for each combination of its values.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CacheStatus {
-    /// Whether the cell took an earlier result instead of running.
+    /// Whether the step reused an earlier result instead of running.
     pub hit: bool,
-    /// The run that produced the result of a hit, for example `release.11`. It may have expired.
+    /// For a cache hit, the run that produced the reused result, as `WORKFLOW.NUMBER`, for example
+    /// `build.11`. That run may have been deleted since.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,
-    /// The outcome in words: for a hit the run, for a miss what differed.
+    /// The outcome in words. For a hit, it names the run whose result was reused. For a miss, it
+    /// says why no earlier result could be used.
     pub message: String,
 }
 

@@ -8,45 +8,52 @@ use crate::model::checks::{
 };
 use crate::model::deployment::Deployment;
 
-/// The steps of a canary deployment.
+/// The steps of a canary deployment, such as shifting traffic, pausing, or a check that compares
+/// the new version with the old one. Canaries are the first replicas of the new version.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeploymentSteps {
     /// All steps, for example `traffic 5%`.
     pub all: Vec<String>,
     /// The number of steps that are done.
     pub done: usize,
-    /// The canaries' share of the requests, for example `5%`; absent if they have none of their own.
+    /// The share of requests that is sent to the canaries, for example `5%`. Absent if no specific
+    /// share is set for them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub traffic: Option<String>,
-    /// Whether the deployment is at a manual pause before further steps, which a promotion would
-    /// skip.
+    /// Whether the deployment waits at a manual pause that has further steps after it. Resuming the
+    /// deployment continues with those steps, whereas promoting it would skip them.
     pub needs_resume: bool,
-    /// The current or last check.
+    /// The current or most recent check, which compares measurements of the new and the old
+    /// version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub check: Option<DeploymentCheck>,
 }
 
-/// A comparison of the old and the new version over the same time.
+/// A check during a canary deployment: it compares measurements of the job's old and new version,
+/// taken over the same period.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeploymentCheck {
-    /// The number of the check's step, from 1.
+    /// The position of this check among the deployment's steps, from 1.
     pub step: usize,
-    /// The time that the figures cover, in seconds.
+    /// The length of the measured period, in seconds.
     pub seconds: u64,
-    /// The figures of the old version.
+    /// The measurements of the old version.
     pub old: CheckFigures,
-    /// The figures of the new version.
+    /// The measurements of the new version.
     pub new: CheckFigures,
-    /// The figures as text, with their limits and results.
+    /// The comparison as text, with one row for each criterion, such as errors or latency. A row
+    /// has the values of both versions, the limit and the result.
     pub criteria: Vec<CheckCriterion>,
 }
 
-/// What a check has measured of one version.
+/// What a check during a canary deployment has measured for one version of the job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CheckFigures {
-    /// The number of attempts that proxies made on the version's replicas.
+    /// The number of requests that proxies sent to the version's replicas. Each retry counts as a
+    /// request.
     pub requests: u64,
-    /// The number of attempts that failed, also if a retry succeeded.
+    /// The number of requests to the version's replicas that failed, even if a retry then
+    /// succeeded.
     pub errors: u64,
     /// The 95th percentile of the time until a response began, in microseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -55,10 +62,12 @@ pub struct CheckFigures {
     pub restarts: u64,
 }
 
-/// A row of the comparison. What does not apply is empty.
+/// One criterion by which a canary deployment compares the job's new version with the old one.
+/// Fields that don't apply to the criterion are empty strings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CheckCriterion {
-    /// The criterion: `requests`, `errors`, `latency`, `restarts`, `query` or `job`.
+    /// The criterion: `requests`, `errors`, `latency`, `restarts`, or `query` or `job` for the
+    /// query or the job that the job file names under `update.checks`.
     pub name: String,
     /// The old version's value.
     pub old: String,
@@ -66,7 +75,8 @@ pub struct CheckCriterion {
     pub new: String,
     /// The result: `pending`, `passed`, `failed` or `inconclusive`.
     pub result: String,
-    /// The limit that `update.checks` requires.
+    /// What the new version must meet, as set under `update.checks` in the job file. For errors and
+    /// latency, it is the allowed increase over the old version, for example `+5%`.
     pub limit: String,
 }
 

@@ -32,7 +32,8 @@ pub struct DeploymentRow {
     /// A stable code for `reason`, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
-    /// The text of `reason` without the revert, if the deployment was reverted.
+    /// If the deployment was reverted, the reason why it failed: the text of `reason` without the
+    /// part that reports the revert.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<String>,
     /// The deployment's progress; absent if there is a newer deployment.
@@ -41,24 +42,26 @@ pub struct DeploymentRow {
     /// What the deployment is waiting for; absent if it is finished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits: Option<DeploymentWait>,
-    /// Whether all canaries or the whole second set are ready, and the deployment is waiting for
-    /// promotion.
+    /// Whether the deployment is waiting to be promoted, because all its canaries are ready, or, in
+    /// a blue-green deployment, all replicas of the new version.
     pub needs_promotion: bool,
-    /// The deployment's steps, with the figures of both versions; absent if it has none or skips
-    /// them.
+    /// The steps of a canary deployment, with the measurements that compare the old and the new
+    /// version. Absent if the deployment has no steps or skips them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub steps: Option<DeploymentSteps>,
     /// The time when the deployment was promoted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub promoted_at: Option<Time>,
-    /// The failed deployment that this one reverts.
+    /// If this deployment returns the job to an earlier version after a failed deployment, the ID
+    /// of the failed deployment.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reverts: Option<String>,
-    /// The deployment that reverts this one.
+    /// If this deployment failed and was reverted, the ID of the deployment that returns the job to
+    /// the earlier version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reverted_by: Option<String>,
-    /// The last failure of a failed deployment's replicas, with the end of their output; at most 3.
-    /// Absent in lists.
+    /// If the deployment has failed, the last failure of up to 3 of its replicas, each with its
+    /// last lines of output. Left out in lists of deployments.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failures: Vec<Failure>,
     /// When the version was submitted.
@@ -68,7 +71,10 @@ pub struct DeploymentRow {
 }
 
 open_enum! {
-    /// The state of a deployment.
+    /// The state of a deployment. `running`: it is in progress, or waits for promotion. `paused`:
+    /// it waits to be resumed. `successful`: all replicas run the new version and are ready.
+    /// `failed`: it has failed or was aborted. `superseded`: a newer version has replaced it, or
+    /// the job was stopped.
     DeploymentState {
         Running = "running",
         Paused = "paused",
@@ -97,7 +103,8 @@ pub struct DeploymentProgress {
     pub wanted: u32,
     /// Replicas that already run the new version, ready or not.
     pub updated: u32,
-    /// Updated replicas that have been ready for `min_healthy`.
+    /// The number of replicas that run the new version, and have been ready for at least the time
+    /// that the job file sets as `min_healthy`.
     pub ready: u32,
     /// Replicas of older versions that keep running for now.
     pub old: u32,
@@ -106,14 +113,16 @@ pub struct DeploymentProgress {
 /// What a deployment is waiting for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeploymentWait {
-    /// A phrase that fits after "waiting for": `web.3 to become ready`.
+    /// What the deployment is waiting for, as a phrase that can follow "waiting for", for example
+    /// `web.3 to become ready`.
     pub what: String,
     /// The time when the wait began.
     pub since: Time,
     /// When the wait ends by itself; absent if it does not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<Time>,
-    /// The action at the time `until`; empty without `until`.
+    /// What happens when the wait ends by itself at the time in `until`, in words. Empty if the
+    /// wait has no such end.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub then: String,
 }
@@ -141,8 +150,9 @@ impl Default for AbortRequest {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RollbackRequest {
-    /// The version to roll back to [default: the last healthy one that differs from the current
-    /// one, and is not of a release that failed and was undone].
+    /// The version to roll back to [default: the last healthy version that differs from the current
+    /// one]. The default skips versions that were part of a release (a submission of several jobs
+    /// together) that failed and was undone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
 }

@@ -5,14 +5,15 @@ use utoipa::ToSchema;
 
 use super::time::Time;
 
-/// All endpoints of a job at one moment.
+/// All endpoints of a job at one moment. An endpoint is the address of one port of a ready replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Endpoints {
     /// The owning project.
     pub project: String,
     /// The job's name in its project.
     pub job: String,
-    /// The index of the last log entry in the state that the endpoints were read from.
+    /// The Raft log index of the cluster state from which the endpoints were read. A higher index
+    /// means a newer state.
     pub index: u64,
     /// The endpoints, ordered by replica, then port. Empty if no replica is ready.
     pub endpoints: Vec<Endpoint>,
@@ -25,8 +26,8 @@ pub struct Endpoint {
     pub port: String,
     /// Host and port, for example `10.0.0.1:25001` or `[fd00::1]:25001`.
     pub address: String,
-    /// The address without the port: that of the node, or the one that the job file sets for the
-    /// port.
+    /// The host part of `address`. It is the node's address, unless the job file sets another
+    /// address for this port.
     pub host: String,
     /// The host port.
     pub host_port: u16,

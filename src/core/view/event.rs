@@ -11,7 +11,8 @@ use crate::open_enum::open_enum;
 /// A change in the cluster. Which fields are present depends on `kind`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct EventRow {
-    /// The event's number: from 1 without gaps; `?since=` resumes after it.
+    /// The event's number. Events are numbered from 1 without gaps. Pass a number as the parameter
+    /// `since` to get the events after it.
     pub index: u64,
     /// The time when the change was applied.
     pub at: Time,
@@ -41,16 +42,18 @@ pub struct EventRow {
     /// The object that the event concerns, for example `shop/web.0` or `node n1`.
     #[serde(default)]
     pub subject: String,
-    /// Whether something has failed.
+    /// Whether the event reports a failure.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub failure: bool,
-    /// The project of a job, deployment, allocation or variable.
+    /// The project of the job, deployment, allocation or variable that the event is about.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
-    /// The job, also of a deployment or allocation.
+    /// The job that the event is about, or the job of the deployment or allocation that it is
+    /// about.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,
-    /// The version of a job or deployment.
+    /// The version of the job, in an event about a job or a deployment. In an event about a release
+    /// (a submission of several jobs together), the release's number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
     /// The allocation ID.
@@ -59,10 +62,10 @@ pub struct EventRow {
     /// The deployment ID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deployment: Option<String>,
-    /// The replica number; the number of a run.
+    /// The replica number. In an event about a run of a workflow, the run's number instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replica: Option<u32>,
-    /// The node, also of an allocation.
+    /// The node that the event is about, or the node of the allocation that it is about.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
     /// The new state of an allocation or node.
@@ -71,10 +74,11 @@ pub struct EventRow {
     /// The new health of an allocation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health: Option<String>,
-    /// The step of a run.
+    /// The name of the step, in an event about a step of a workflow's run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub step: Option<String>,
-    /// The path of a variable; the name of a policy, pool, alert rule or rule file.
+    /// The path of the variable that the event is about. In an event about a policy, a node pool,
+    /// an alert rule or a rule file, the name of that object.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
     /// Details; may be empty.
@@ -107,7 +111,12 @@ impl EventRow {
 }
 
 open_enum! {
-    /// What an event is about.
+    /// The kind of object that an event is about. Among them, `run` is an execution of a workflow,
+    /// `access` covers tokens, certificate authorities and members of the cluster, `pool` is an
+    /// autoscaled pool of nodes, `source` is a Git repository that the cluster deploys from,
+    /// `release` is a submission of several jobs together, and `marathon` is a deployment made
+    /// through the Marathon-compatible API. `time` means that the cluster's clock was set, and
+    /// `restored` that its state was restored from a snapshot.
     EventRowKind {
         Job = "job",
         Deployment = "deployment",
@@ -136,7 +145,9 @@ open_enum! {
 }
 
 open_enum! {
-    /// The state that an event reports for an allocation or a node.
+    /// The state that an event reports for an allocation or a node. A node is `ready`, `lost` (its
+    /// heartbeats have stopped) or `left` (its agent has signed off). The other values, and `lost`
+    /// too, are states of allocations.
     EventState {
         Pending = "pending",
         Starting = "starting",
@@ -175,17 +186,19 @@ impl From<NodeState> for EventState {
     }
 }
 
-/// A page of events, with `?follow=false`.
+/// A page of events. It is returned instead of a stream if the request has `follow=false`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct EventPage {
     /// The events, oldest first.
     pub items: Vec<EventRow>,
-    /// The `?since=` of the next page.
+    /// The value to pass as the parameter `since` to get the next page.
     pub next_since: u64,
-    /// The number of matching events before this page; only with `last`.
+    /// The number of matching events that are older than those on this page. Counted only if the
+    /// request asked for the newest events with the parameter `last`.
     #[serde(default)]
     pub earlier: u64,
-    /// The time of the oldest event that is kept; absent if none has expired.
+    /// The time of the oldest event that the cluster still stores. Absent if no event has been
+    /// deleted yet, so that the history is complete.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kept_since: Option<Time>,
 }

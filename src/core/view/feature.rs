@@ -3,11 +3,12 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The use of optional features.
+/// Which of orch's optional features the cluster does not use.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Features {
-    /// The features that are known to be unused, of `images`, `networks`, `policies`, `pools`,
-    /// `projects`, `proxies`, `runs`, `secrets`, `sources`, `topics`, `variables`, `volumes` and
-    /// `zookeeper`. One that the caller may not read is never listed.
+    /// The names of the features that are known to be unused. The possible names are `images`,
+    /// `networks`, `policies`, `pools`, `projects`, `proxies`, `runs`, `secrets`, `sources`,
+    /// `topics`, `variables`, `volumes` and `zookeeper`. A feature is never listed if the caller
+    /// has no permission to read its objects.
     pub unused: Vec<String>,
 }

@@ -21,7 +21,8 @@ pub struct FrameworkStatus {
     /// disconnected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub teardown_at: Option<Time>,
-    /// The number of ended tasks whose last status update the framework has not acknowledged.
+    /// The number of tasks that have ended, but for which the framework has not yet acknowledged
+    /// the final Mesos status update.
     pub unacknowledged: u32,
 }
 

@@ -3,19 +3,20 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// A job that needs another one.
+/// A dependency between two jobs: the job in `job` depends on the job in `needs`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GraphRow {
-    /// The owning project.
+    /// The project of the dependent job.
     pub project: String,
-    /// The job's name in its project.
+    /// The name of the dependent job.
     pub job: String,
     /// The project of the needed job.
     pub needs_project: String,
     /// The name of the needed job.
     pub needs: String,
-    /// The state that the needed job must reach before this one starts: `started`, `healthy` or
-    /// `completed`; `with` if this one runs on its nodes.
+    /// The state that the needed job must reach before the dependent job starts: `started`,
+    /// `healthy` or `completed`. The value `with` instead means that the dependent job runs on the
+    /// same nodes as the needed job.
     pub until: String,
     /// Whether the dependency is met.
     pub met: bool,

@@ -18,30 +18,34 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::time::Time;
 
-/// A pushed image of one platform, or a name whose image has expired.
+/// A container image for one platform that was pushed to a project. The cluster's servers store
+/// such images, so that no registry is needed. A name whose image has expired also gets a row.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ImageView {
     /// The owning project.
     pub project: String,
-    /// The name under which it was pushed.
+    /// The name under which the image was pushed.
     pub name: String,
-    /// The digest of its config; empty if it has expired.
+    /// The digest of the image's configuration (its OCI config). Empty if the image has expired.
     pub digest: String,
-    /// Its platform, for example `linux/amd64`; empty if it has expired.
+    /// The image's platform, for example `linux/amd64`. Empty if the image has expired.
     pub platform: String,
-    /// Its compressed size, with the layers that it shares with other images.
+    /// The image's compressed size in bytes, including the layers that it shares with other images.
     pub bytes: u64,
     /// The time of the push.
     pub pushed_at: Time,
-    /// Whether the name still stands for it.
+    /// Whether the name still refers to this image. It no longer does, for example, after another
+    /// image was pushed under the same name.
     pub is_current: bool,
-    /// The jobs whose kept versions or runs use it, as far as the caller may read them.
+    /// The jobs that use the image in a version or a workflow run that the cluster still stores.
+    /// Jobs that the caller may not read are left out.
     pub jobs: Vec<String>,
-    /// The number of servers that are known to have it.
+    /// The number of servers that are known to store the image.
     pub copies: u64,
-    /// The number of servers that should have it.
+    /// The number of servers that should store the image.
     pub copies_wanted: u64,
-    /// What is wrong with it and the remedy, as the rest of a sentence that begins with its name.
+    /// What is wrong with the image, and the remedy. The text is written to follow the image's
+    /// name, with which it forms a sentence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
 }
@@ -56,14 +60,16 @@ impl ImageView {
 /// What a client has to know before it builds an image for a project.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ImageTargets {
-    /// The platforms of the nodes that have an engine, for example `linux/amd64`.
+    /// The platforms of the nodes that have a container engine such as Docker, for example
+    /// `linux/amd64`.
     pub platforms: Vec<String>,
-    /// Whether the server is `orch dev`.
+    /// Whether the server is the local development cluster that `orch dev` starts.
     pub is_dev: bool,
-    /// Why the caller can't push, or the nodes can't load pushed images.
+    /// The reason why the caller can't push images, or why the nodes can't load pushed images. Not
+    /// set if there is no such obstacle.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refusal: Option<String>,
-    /// The names that were pushed to the project, with their tags.
+    /// The names of the images that were pushed to the project, with their tags.
     pub names: Vec<String>,
 }
 
@@ -71,11 +77,13 @@ pub struct ImageTargets {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct BlobList {
-    /// The digests of their uncompressed contents (diff IDs), each `sha256:` and 64 digits.
+    /// The digest of each layer's uncompressed contents (its diff ID): `sha256:` and 64 hexadecimal
+    /// digits.
     pub digests: Vec<String>,
 }
 
-/// A name and the images that it is to stand for. The project must have their layers.
+/// The last request of an image push: it makes a name refer to one image for each platform. The
+/// layers of these images must already be uploaded to the project.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ImagePush {
@@ -85,24 +93,25 @@ pub struct ImagePush {
     pub configs: Vec<String>,
 }
 
-/// The result of a push.
+/// The result of pushing an image to a project.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PushedImageView {
     /// The owning project.
     pub project: String,
     /// The name, with its tag.
     pub name: String,
-    /// The digest of the config for each platform.
+    /// The digest of the image's configuration (its OCI config), by platform.
     pub digests: BTreeMap<String, String>,
-    /// Whether the name stood for other images before, or for none.
+    /// Whether the push has changed what the name refers to: the name is new, or it referred to
+    /// other images before.
     pub is_changed: bool,
-    /// The jobs that use the name.
+    /// The jobs that use an image of this name.
     pub jobs: Vec<String>,
     /// Warnings, as sentences.
     pub warnings: Vec<String>,
 }
 
-/// Parameters for removing a pushed name.
+/// Parameters for removing the name of an image that was pushed to a project.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -111,7 +120,7 @@ pub struct RemoveImage {
     pub project: Option<String>,
     /// The name, with an optional tag.
     pub name: String,
-    /// Whether to remove it even if earlier versions of jobs need it for a rollback.
+    /// Whether to remove the name even if earlier versions of jobs need its image for a rollback.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
 }

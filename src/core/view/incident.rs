@@ -6,7 +6,8 @@ use utoipa::ToSchema;
 use super::next_step::NextStep;
 use super::time::Time;
 
-/// Failures of a job's tasks without a quiet time between them.
+/// An incident: a series of failures of one job's tasks. It ends after 15 minutes without a
+/// failure.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct IncidentRow {
     /// The owning project.
@@ -17,15 +18,17 @@ pub struct IncidentRow {
     pub first_at: Time,
     /// The time of the last failure.
     pub last_at: Time,
-    /// The number of failed exits and starts, and of child processes killed for memory.
+    /// The number of failures in the incident. These are tasks that exited with a failure or could
+    /// not start, and child processes of tasks that were killed for lack of memory.
     pub failures: u32,
-    /// The number of kills for memory among the failures.
+    /// How many of the incident's failures were out-of-memory kills.
     pub oom_kills: u32,
-    /// Whether the job is meant to run, and has not been quiet for long enough.
+    /// Whether the incident is not over yet: the job should be running, and its last failure was
+    /// less than 15 minutes ago.
     pub ongoing: bool,
     /// The incident in one line, for example `restarted 14 times in 8 minutes; last: exit code 1`.
     pub summary: String,
-    /// The replica number of the last failure.
+    /// The number of the replica that failed last.
     pub index: u32,
     /// The allocation of the last failure.
     pub allocation: String,
@@ -35,8 +38,8 @@ pub struct IncidentRow {
     pub task: String,
     /// The job's version at the last failure.
     pub version: u64,
-    /// The last lines of output of the last failure; only of the newest incident, in the job's
-    /// status.
+    /// The last lines that the task wrote before the incident's last failure. They are included
+    /// only in the status of a job, and there only for the job's newest incident.
     pub output_tail: String,
     /// The command that shows the output at the time of the last failure.
     pub next_step: NextStep,

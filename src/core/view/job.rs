@@ -41,8 +41,9 @@ pub struct JobRow {
     /// - Frameworks: `running` while connected, `degraded` while disconnected, `stopping`,
     ///   `stopped`.
     pub state: JobState,
-    /// Desired replicas; for a system job, the number of suitable nodes; for a workflow, the number of
-    /// runs that have not ended; for a framework, that of such tasks.
+    /// The number of replicas that the job should have. For a system job, this is the number of
+    /// suitable nodes. For a workflow, it is the number of runs that have not ended, and for a
+    /// Mesos framework the number of its tasks that have not ended.
     pub desired: u32,
     /// Replicas with all tasks running.
     pub running: u32,
@@ -51,21 +52,25 @@ pub struct JobRow {
     /// Replicas of a service that have exited with code 0, and are not restarted.
     #[serde(default)]
     pub exited: u32,
-    /// Healthy or exited replicas of the current version.
+    /// The number of replicas that have the job's current version, and are healthy or have exited
+    /// with code 0.
     pub up_to_date: u32,
     /// Replicas that failed, or were rescheduled after a failure and are not healthy yet.
     pub failing: u32,
     /// The job's priority, from 1 (lowest) to 100.
     pub priority: u8,
-    /// Why some replicas are not ready, or else `incident`, in one line; may be empty.
+    /// One line that says why some replicas are not ready. If there is no such reason, it has the
+    /// summary of recent failures that is also in `incident`. May be empty.
     pub message: String,
-    /// Restarts and reschedules after failures, since the job was created.
+    /// How often the job's replicas were restarted or rescheduled after a failure, since the job
+    /// was created.
     #[serde(default)]
     pub restarts: u64,
-    /// Kills for memory since the job was created.
+    /// The number of out-of-memory kills in the job's tasks since the job was created.
     #[serde(default)]
     pub oom_kills: u64,
-    /// The summary of the job's recent failures, until it has been quiet for a while.
+    /// A summary of the job's ongoing incident, which is a series of failures of its tasks. It is
+    /// no longer reported after 15 minutes without a failure.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub incident: Option<String>,
     /// The time when the job was first submitted.
@@ -75,7 +80,11 @@ pub struct JobRow {
 }
 
 open_enum! {
-    /// The state of a job. Which states occur depends on the type of the job.
+    /// The state of a job. A service or system job is `pending` (no replica is placed), `starting`,
+    /// `updating` (old replicas are being replaced), `running`, `degraded` (only some replicas are
+    /// ready), `failed`, or `exited` (all replicas have exited with code 0, and are not restarted).
+    /// A batch job is `complete` when it has succeeded. A workflow is `waiting` between its runs.
+    /// Any job is `stopping` and then `stopped` after a request to stop it.
     JobState {
         Pending = "pending",
         Starting = "starting",
@@ -100,7 +109,8 @@ pub struct JobStatus {
     /// A one-line summary of the job's state and the reason.
     #[serde(default)]
     pub sentence: String,
-    /// The source that owns the job.
+    /// The source that manages the job, if any. A source is a Git repository from which the cluster
+    /// deploys job files (GitOps).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<JobSource>,
     /// The job's latest deployments, newest first.
@@ -109,26 +119,29 @@ pub struct JobStatus {
     /// The current version as a job file, without passwords.
     #[schema(value_type = Object)]
     pub spec: Value,
-    /// Whether the job is deleted once its allocations have ended.
+    /// Whether the job was stopped with a request to purge it, so that it will be deleted once its
+    /// allocations have ended.
     pub purged: bool,
-    /// Each desired replica, and those still stopping. At most 1000; the list of allocations has
-    /// all.
+    /// A row for each replica that the job should have, and for each allocation that is still
+    /// stopping. At most 1000 rows are included; list the job's allocations to get all.
     pub allocations: Vec<AllocationRow>,
     /// Why replicas are not placed; absent if all are.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unplaced: Option<Unplaced>,
     /// The last failure of each failing replica; at most 50.
     pub failures: Vec<Failure>,
-    /// The job's last incidents, newest first.
+    /// The job's last incidents, newest first. An incident is a series of failures of the job's
+    /// tasks.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub incidents: Vec<IncidentRow>,
-    /// The job's ongoing anomalies.
+    /// The job's ongoing anomalies: metrics that are currently outside their expected range.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub anomalies: Vec<AnomalyRow>,
     /// The reason why the job has its number of replicas, if it is autoscaled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub autoscale: Option<AutoscaleStatus>,
-    /// Whether an earlier version was healthy and runs something else.
+    /// Whether there is a version to roll back to: an earlier version that was healthy, and that
+    /// differs from the current one in what its replicas run.
     #[serde(default)]
     pub can_roll_back: bool,
     /// The job's ports that are exposed through proxies, and how they are reached.
@@ -140,22 +153,24 @@ pub struct JobStatus {
     /// The schedules of a workflow, with the times when it runs next.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub schedules: Vec<ScheduleRow>,
-    /// Fields of the job's app or pod in Marathon's API that are not honoured as they were sent.
+    /// For a job that was submitted through the Marathon-compatible API, the fields of its Marathon
+    /// app or pod definition that orch does not apply as they were sent.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unmet: Vec<String>,
     /// The images that the image names of the job's current version resolved to.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub images: Vec<PinnedImage>,
-    /// The copies of named volumes that the job's replicas have; at most 20.
+    /// The named volumes that the job's replicas use, with one row for the data of a volume on one
+    /// node. At most 20 rows are included.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<super::volume::JobVolume>,
     /// Warnings about what may not work as expected, for example a volume that is not kept.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
-    /// Those of the warnings that are only known once a replica has started.
+    /// The entries of `warnings` that could only be detected after a replica had started.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub start_warnings: Vec<String>,
-    /// The job that keeps this one from starting until an operator acts.
+    /// A job on which this job depends, and which keeps it from starting until an operator acts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub blocked_by: Option<BlockingJob>,
     /// The jobs of the same project that are restarted after each update of this one.
@@ -164,13 +179,13 @@ pub struct JobStatus {
     /// The Mesos framework that launches the job's tasks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub framework: Option<FrameworkStatus>,
-    /// The earlier version that the current one continues, if only replicas, resources, secrets,
-    /// variables or dependencies have changed since.
+    /// If the current version was made by only scaling or resizing an earlier version, or by a
+    /// change of secrets, variables or dependencies, the number of that earlier version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub derived_from: Option<u64>,
 }
 
-/// The image that an image name resolved to in a version.
+/// The exact image to which an image name in the job file resolved in one version of the job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PinnedImage {
     /// The name in the job file.
@@ -178,20 +193,23 @@ pub struct PinnedImage {
     /// The image's digest in its registry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<String>,
-    /// The IDs of images that were built or loaded on nodes; at most 5.
+    /// If the image was built or loaded directly on nodes instead of pulled, its image IDs on those
+    /// nodes. At most 5 are listed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub local_ids: Vec<String>,
-    /// For an image that was pushed to the project, the digest of its config for each platform.
+    /// If the image was pushed to the project's image store in the cluster, the digest of its
+    /// configuration (its OCI config), by platform.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub pushed: BTreeMap<String, String>,
     /// Whether the image's `HEALTHCHECK` is run.
     pub checked: bool,
 }
 
-/// A job that another one depends on, directly or not, and that needs an operator.
+/// A job that keeps another job from starting until an operator acts. The other job depends on it,
+/// directly or through further jobs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BlockingJob {
-    /// The job, as `orch status` takes it.
+    /// The name of the blocking job, in the form that the command `orch status` accepts.
     pub job: String,
     /// Whether the job exists.
     pub exists: bool,
@@ -199,24 +217,28 @@ pub struct BlockingJob {
     pub message: String,
 }
 
-/// A port that is exposed through proxies.
+/// A port of a job that is exposed through proxies, the cluster's load balancers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ExposedPort {
     /// The port's name.
     pub port: String,
-    /// The places where the port is exposed: a host name with a path, or `port 10000`.
+    /// Where the proxies accept traffic for this port. Each entry is a host name with a path, or a
+    /// port of the proxies, written as `port 10000`.
     pub places: Vec<String>,
-    /// The URLs of the places that have a host name, by place, while a proxy serves them.
+    /// The URL for each entry of `places` that has a host name, with that entry as the key. An
+    /// entry has a URL only while a proxy serves it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub urls: BTreeMap<String, String>,
-    /// The keys of the rules that apply to the port, such as `auth`.
+    /// The load balancer rules that the job file sets for the port, each named by its key in the
+    /// job file, such as `auth`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rules: Vec<String>,
     /// Problems of the exposed port: proxies that can't reach the job, have not seen its last
     /// change or could not open a port for it, and warnings about its rules.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<String>,
-    /// The proxies that have not yet confirmed the job's last change, which is a few seconds old.
+    /// The proxies that have not yet confirmed the job's last change. They are listed here only
+    /// while that change is a few seconds old.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub awaited_proxies: Vec<String>,
 }
@@ -230,11 +252,12 @@ pub struct Unplaced {
     pub nodes: u32,
     /// Whether a replica would fit on no node even if all were empty.
     pub never_fits: bool,
-    /// The reasons with their number of nodes, most frequent first.
+    /// The reasons why nodes can't take a replica, each with the number of nodes to which it
+    /// applies. The most frequent reason comes first.
     pub refusals: Vec<Refusal>,
     /// The explanation in one sentence.
     pub message: String,
-    /// The text of `message` without the list of refusals.
+    /// A shorter form of the explanation in `message`, without the reasons of the individual nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
 }
@@ -269,7 +292,7 @@ pub struct Failure {
     pub state: AllocationState,
     /// The last error.
     pub error: String,
-    /// The exit code of the last run; 128 + N for signal N.
+    /// The exit code with which the task last exited. It is 128 + N if signal N ended the task.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exit_code: Option<i32>,
     /// Whether the task was killed because it ran out of memory.
@@ -283,20 +306,23 @@ pub struct Failure {
     pub output_tail: String,
 }
 
-/// The submitted jobs.
+/// The result of submitting job files. Several jobs of a project that are submitted together form a
+/// release, which has a number and can be undone as a whole. A release can also name jobs to
+/// remove, which it stops once its other jobs are up.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SubmitReply {
     /// The jobs, one per document of the job file, in order.
     pub jobs: Vec<SubmittedJob>,
-    /// The release of each project. There is none for a single job, if nothing is left to do, or if
-    /// the jobs were submitted one by one.
+    /// The release that the submission has created in each project. No release is created for a
+    /// single job, if there is nothing left to do, or if the server submitted the jobs one by one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub releases: Vec<super::release::SubmittedRelease>,
-    /// The jobs that leave and were stopped at once, since the others were submitted one by one.
+    /// The jobs that the request asked to remove, and that were stopped immediately. This happens
+    /// if the server submitted the other jobs one by one instead of as a release.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stopped: Vec<String>,
-    /// The jobs, as `PROJECT/JOB`, that were to leave with an earlier release of these jobs, and keep
-    /// running since that has ended.
+    /// The jobs, as `PROJECT/JOB`, that an earlier release of the submitted jobs should have
+    /// removed. They are still running, because that release ended before it had stopped them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub left_undone: Vec<String>,
 }
@@ -318,7 +344,8 @@ pub struct SubmittedJob {
     /// node has them already.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub new_volumes: Vec<String>,
-    /// The image names that stand for another image in this version, as in a plan.
+    /// The image names that resolve to a different image in this version than before, each reported
+    /// as a changed field.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub image_changes: Vec<FieldChange>,
 }
@@ -334,8 +361,8 @@ pub struct JobChanged {
     pub version: u64,
     /// Whether anything changed.
     pub changed: bool,
-    /// Warnings about what the change means for the job's volumes, its migrations, and the other
-    /// jobs of its release.
+    /// Warnings about how the change affects the job's volumes, its migrations (batch jobs that
+    /// must succeed before it starts), and the other jobs that were submitted together with it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
@@ -364,20 +391,24 @@ pub struct JobVersionRow {
     pub change: String,
     /// Whether this is the current version.
     pub current: bool,
-    /// Whether all replicas of the version were ready once, so that a rollback may choose it.
+    /// Whether all replicas of this version were ready at some time. If so, a rollback may choose
+    /// this version.
     #[serde(default)]
     pub was_healthy: bool,
-    /// Whether a rollback that names no version goes to this one.
+    /// Whether a rollback would return to this version if the request named no version.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_rollback_target: bool,
-    /// What speaks against a rollback to it: its release was undone, or its migration may not have
-    /// run.
+    /// Warnings against rolling back to this version: it was part of a release (a submission of
+    /// several jobs together) that was undone, or its migration (a batch job that must succeed
+    /// before it starts) may not have run.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rollback_warnings: Vec<String>,
-    /// The commit, if a source has created the version.
+    /// The Git commit from which the version was deployed, if it came from a source (a Git
+    /// repository that the cluster follows).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<CommitRow>,
-    /// The first version that runs identical replicas, if that is another one.
+    /// If an earlier version runs exactly the same replicas as this one, for example because the
+    /// job was only scaled since, the number of the first such version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub same_as: Option<u64>,
     /// The version's deployment; absent for batch jobs, and after it has expired.

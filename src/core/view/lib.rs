@@ -86,7 +86,7 @@ use utoipa::ToSchema;
 pub struct Page<T> {
     /// The rows, in the list's order.
     pub items: Vec<T>,
-    /// The `?cursor=` of the next page; absent on the last page.
+    /// The value to pass as the parameter `cursor` to get the next page. Absent on the last page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_cursor: Option<String>,
 }
@@ -102,7 +102,7 @@ pub struct Resources {
     pub disk: u64,
     /// GPUs, rounded up to whole devices.
     pub gpu: u32,
-    /// GPUs exactly, in thousandths of a device.
+    /// The exact amount of GPUs, in thousandths of a device: 500 is half a GPU.
     #[serde(default)]
     pub gpu_milli: u64,
 }

@@ -66,30 +66,34 @@ pub struct ProjectsView {
 /// A project.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ProjectView {
-    /// The project's state, its quota, and its jobs with unplaced replicas.
+    /// The project's state, its quota, and those of its jobs that have replicas without a node.
     pub status: ProjectStatus,
     /// The resource usage of the project's replicas.
     pub used: Used,
 }
 
-/// A live view.
+/// Parameters for opening a live view: the data of one page of the web console, which the server
+/// keeps up to date over a WebSocket.
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct LiveQuery {
     /// The view to show.
     pub view: ViewName,
-    /// The project: of a job or a run [default: default], of lists [default: all].
+    /// For the view of one job or run, its project [default: default]. For the view of a list, the
+    /// only project to include [default: all].
     pub project: Option<String>,
-    /// The job, the node or the run.
+    /// The name of the job, node or workflow run to show, if the view shows a single one.
     pub name: Option<String>,
 }
 
-/// A message of a live view.
+/// A WebSocket message of a live view, which keeps the data of one page of the web console up to
+/// date.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum LiveMessage {
-    /// The whole view: first, and after a client has fallen behind. If there is none, an object whose
-    /// `problem` says why.
+    /// The complete data of the view. It is sent as the first message, and again if the client has
+    /// fallen behind. If the view can't be provided, this is an object whose field `problem` says
+    /// why.
     #[schema(value_type = Object)]
     Whole(Value),
     /// The changes since the last message, as a JSON merge patch (RFC 7396).
@@ -115,11 +119,13 @@ pub struct Overview {
     pub version: String,
     /// Whether the server is in contact with a leader; without one, nothing can be changed.
     pub led: bool,
-    /// Firing alerts, the most urgent first by key, at most 50. Empty without the permission read:alert.
+    /// The firing alerts, at most 50. Sorting the keys puts the most urgent alert first. Empty if
+    /// the caller lacks the permission read:alert.
     pub alerts: BTreeMap<String, crate::alert::AlertRow>,
-    /// The problems that need attention, the most urgent first by key.
+    /// The problems that need attention. Sorting the keys puts the most urgent problem first.
     pub attention: BTreeMap<String, Attention>,
-    /// The newest incidents of the last 24 hours, at most 50.
+    /// The newest incidents of the last 24 hours, at most 50. An incident is a series of failures
+    /// of one job's tasks.
     pub incidents: BTreeMap<String, IncidentRow>,
     /// Number of jobs in each state.
     pub jobs: BTreeMap<String, u32>,
@@ -130,7 +136,7 @@ pub struct Overview {
     pub capacity: Option<Capacity>,
     /// Active deployments.
     pub deployments: BTreeMap<String, DeploymentRow>,
-    /// Members of the cluster. Empty without the permission read:server.
+    /// The servers of the cluster. Empty if the caller lacks the permission read:server.
     pub servers: BTreeMap<String, ServerRow>,
     /// Number of imports from ZooKeeper in progress.
     pub imports: u32,
@@ -146,7 +152,8 @@ pub struct Attention {
     pub project: Option<String>,
     /// The object's name.
     pub name: String,
-    /// The urgency: `failing`, `waiting` (for a decision) or `notice`.
+    /// How urgent the problem is: `failing` (something fails), `waiting` (something waits for an
+    /// operator's decision) or `notice` (for information).
     pub urgency: String,
     /// The problem and its cause.
     pub sentence: String,
@@ -173,7 +180,7 @@ pub struct Capacity {
     pub total: Resources,
     /// The resources that jobs have reserved.
     pub reserved: Resources,
-    /// The resource usage of the hosts as a whole.
+    /// The measured resource usage of the hosts, including processes that orch does not run.
     pub used: Used,
 }
 
@@ -200,9 +207,11 @@ pub struct JobLine {
 /// A job.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JobView {
-    /// The job's status; the allocations are in `replicas`.
+    /// The job's status. Its allocations are not included here, but in this view's field
+    /// `replicas`.
     pub status: JobStatus,
-    /// The job's replicas, by allocation or `unplaced.INDEX`.
+    /// The job's replicas, by allocation ID. A replica without a node has the key `unplaced.INDEX`,
+    /// where INDEX is its replica number.
     pub replicas: BTreeMap<String, AllocationRow>,
     /// The resource usage of the replicas, by allocation.
     pub used: BTreeMap<String, Used>,
@@ -243,7 +252,8 @@ pub struct NodeLine {
 /// A node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct NodeView {
-    /// The node's status; its allocations are in `replicas`.
+    /// The node's status. Its allocations are not included here, but in this view's field
+    /// `replicas`.
     pub status: NodeStatus,
     /// The replicas on the node, by allocation.
     pub replicas: BTreeMap<String, AllocationRow>,
@@ -256,18 +266,20 @@ pub struct NodeView {
 pub struct MapView {
     /// The nodes, by name. Empty without the permission read:node.
     pub nodes: BTreeMap<String, MapHost>,
-    /// The replicas, by `PROJECT/JOB` and allocation.
+    /// The replicas of each job. The outer key is `PROJECT/JOB`, and the inner key is the
+    /// allocation ID.
     pub jobs: BTreeMap<String, BTreeMap<String, MapDot>>,
     /// Whether replicas of the largest jobs are left out, because there are too many.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub truncated: bool,
-    /// The jobs with an ongoing incident, as `PROJECT/JOB`.
+    /// The jobs, as `PROJECT/JOB`, that have an ongoing incident: their tasks have failed within
+    /// the last 15 minutes.
     pub unstable: Vec<String>,
     /// Open connections between jobs.
     pub connections: Vec<MapConnection>,
 }
 
-/// A node on the map.
+/// A node on the web console's map of the cluster.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct MapHost {
     /// The node's state.
@@ -281,7 +293,7 @@ pub struct MapHost {
     pub used: Option<Used>,
 }
 
-/// A replica on the map.
+/// A replica on the web console's map of the cluster.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct MapDot {
     /// The replica number.
@@ -319,10 +331,10 @@ pub struct ImportLine {
 /// Runs of all workflows.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct RunsView {
-    /// The runs, by project and ID. If there are more than 1000: those that have not ended, then
-    /// the newest.
+    /// The runs, by project and ID. At most 1000 are included: first the runs that have not ended,
+    /// then the newest of the others.
     pub runs: BTreeMap<String, RunRow>,
-    /// The number of all runs.
+    /// The total number of runs, including those that are left out of `runs`.
     pub total: u32,
     /// Steps that wait for approval.
     pub gates: BTreeMap<String, GateLine>,
@@ -330,7 +342,7 @@ pub struct RunsView {
     pub schedules: BTreeMap<String, ScheduleRow>,
 }
 
-/// A step that waits for approval.
+/// A step of a workflow's run that waits for approval.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct GateLine {
     /// The owning project.
@@ -339,18 +351,21 @@ pub struct GateLine {
     pub job: String,
     /// The run, for example `release.12`.
     pub id: String,
-    /// The step, without its cells.
+    /// The waiting step. Its cells (one execution for each combination of its `matrix` values) are
+    /// left out.
     pub step: StepRow,
 }
 
-/// A run.
+/// A run (one execution) of a workflow.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct RunView {
-    /// The run's status; the steps are in `steps`.
+    /// The run's status. Its steps are not included here, but in this view's field `steps`.
     pub status: RunStatus,
-    /// The run's steps, by position in the job file; their cells are in `cells`.
+    /// The run's steps, by their position in the job file. The individual executions of each step
+    /// are not included here, but in this view's field `cells`.
     pub steps: BTreeMap<String, StepRow>,
-    /// The cells, by step and number. At most 200 of each step: first those that have not
-    /// succeeded.
+    /// The cells of the run's steps, by step and cell number. A cell is the execution of a step for
+    /// one combination of its `matrix` values. At most 200 cells of each step are included,
+    /// preferring those that have not succeeded.
     pub cells: BTreeMap<String, BTreeMap<String, CellRow>>,
 }

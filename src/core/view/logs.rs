@@ -14,7 +14,7 @@ pub const COMPARISONS_HEADER: &str = "orch-log-comparisons";
 pub struct AllocationLogs {
     /// Whether to keep the stream open and send new lines.
     pub follow: bool,
-    /// Only the last lines, this many [default: all].
+    /// Return only this many of the last lines [default: all].
     pub tail: Option<u32>,
     /// Only lines since this time (RFC 3339).
     pub since: Option<String>,
@@ -22,16 +22,19 @@ pub struct AllocationLogs {
     pub until: Option<String>,
     /// Only this task.
     pub task: Option<String>,
-    /// Only lines that match this regular expression; `tail` counts only these.
+    /// Only lines that match this regular expression. The line limit `tail` then counts only
+    /// matching lines.
     pub grep: Option<String>,
     /// Whether to ignore case in `grep`.
     pub ignore_case: bool,
     /// Only lines whose fields meet these conditions, with commas between them, for example
     /// `level>=warn,status!=404`. Operators: `=`, `!=`, `<`, `<=`, `>`, `>=`.
     pub r#where: Option<String>,
-    /// The number of lines of context before each match of `grep` and `where`.
+    /// The number of lines of context to include before each line that matches the filters `grep`
+    /// and `where`.
     pub before: Option<u32>,
-    /// The number of lines of context after each match.
+    /// The number of lines of context to include after each line that matches the filters `grep`
+    /// and `where`.
     pub after: Option<u32>,
 }
 
@@ -44,34 +47,39 @@ pub struct JobLogs {
     pub project: Option<String>,
     /// Only this replica.
     pub index: Option<u32>,
-    /// Only replicas that run this version, including all ended ones that are kept.
+    /// Only replicas that run this version of the job. This includes the version's ended
+    /// allocations that the cluster still stores.
     pub version: Option<u64>,
     /// Whether to include ended allocations that were replaced, for example earlier runs of a batch
     /// job.
     pub all: bool,
     /// Whether to keep the stream open and send new lines, also of replicas placed later.
     pub follow: bool,
-    /// Only the last lines of each replica, this many [default: all].
+    /// Return only this many of the last lines of each replica [default: all].
     pub tail: Option<u32>,
-    /// Only lines since this time (RFC 3339). Unless the stream is followed, replicas that have ended
-    /// since then are read too.
+    /// Only lines since this time (RFC 3339). Unless `follow` keeps the stream open, the result
+    /// also includes the logs of replicas that have ended since this time.
     pub since: Option<String>,
     /// Only lines up to this time (RFC 3339).
     pub until: Option<String>,
     /// Only this task.
     pub task: Option<String>,
-    /// Only lines that match this regular expression; `tail` counts only these.
+    /// Only lines that match this regular expression. The line limit `tail` then counts only
+    /// matching lines.
     pub grep: Option<String>,
     /// Whether to ignore case in `grep`.
     pub ignore_case: bool,
     /// Only lines whose fields meet these conditions, with commas between them, for example
     /// `level>=warn,status!=404`. Operators: `=`, `!=`, `<`, `<=`, `>`, `>=`.
     pub r#where: Option<String>,
-    /// The number of lines of context before each match of `grep` and `where`.
+    /// The number of lines of context to include before each line that matches the filters `grep`
+    /// and `where`.
     pub before: Option<u32>,
-    /// The number of lines of context after each match.
+    /// The number of lines of context to include after each line that matches the filters `grep`
+    /// and `where`.
     pub after: Option<u32>,
-    /// The time since which ended replicas are included (RFC 3339), to resume after a disconnect.
+    /// Also include the logs of replicas that have ended since this time (RFC 3339). Use it when
+    /// you reconnect, so that you don't miss replicas that ended while you were disconnected.
     pub ended_since: Option<String>,
 }
 
@@ -80,7 +88,8 @@ pub struct JobLogs {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct SearchLogs {
-    /// The project [default: with `job`, default; otherwise all whose logs the caller may read].
+    /// The project to search [default: the project `default` if `job` is given; otherwise all
+    /// projects whose logs the caller may read].
     pub project: Option<String>,
     /// The jobs as `NAME` or `PROJECT/NAME`, one parameter for each job [default: all].
     pub job: Vec<String>,
@@ -103,12 +112,15 @@ pub struct SearchLogs {
     /// Only lines whose fields meet these conditions, with commas between them, for example
     /// `level>=warn,status!=404`. Operators: `=`, `!=`, `<`, `<=`, `>`, `>=`.
     pub r#where: Option<String>,
-    /// The number of lines of context before each match of `grep` and `where`.
+    /// The number of lines of context to include before each line that matches the filters `grep`
+    /// and `where`.
     pub before: Option<u32>,
-    /// The number of lines of context after each match.
+    /// The number of lines of context to include after each line that matches the filters `grep`
+    /// and `where`.
     pub after: Option<u32>,
-    /// Only the newest lines of all replicas together, this many, including context.
+    /// Return only this many of the newest lines, counted over all replicas together. Lines of
+    /// context count too.
     pub last: Option<u32>,
-    /// Only the oldest lines, this many; not with `last` or `follow`.
+    /// Return only this many of the oldest lines. This can't be combined with `last` or `follow`.
     pub first: Option<u32>,
 }

@@ -12,12 +12,14 @@ pub struct ListManual {
     pub search: Option<String>,
 }
 
-/// A page, or with `search` a section that was found.
+/// A page of orch's manual. If the request has the parameter `search`, each row is instead a
+/// section of a page that matches the search.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ManualRow {
-    /// The page's name, as `orch help` takes it.
+    /// The page's name, which you can pass to the command `orch help`.
     pub page: String,
-    /// The part of the manual that has the page.
+    /// The title of the group of pages to which this page belongs in the manual's table of
+    /// contents.
     #[serde(default)]
     pub part: String,
     /// Other names of the page.
@@ -27,7 +29,7 @@ pub struct ManualRow {
     pub title: String,
     /// The page's one-sentence summary.
     pub summary: String,
-    /// The section's heading.
+    /// In the result of a search, the heading of the section that was found.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub section: Option<String>,
 }

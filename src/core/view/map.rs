@@ -10,7 +10,7 @@ use super::time::Time;
 /// The nodes, replicas and connections at one point in time.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct MapReply {
-    /// The time of the sample; one is taken every 15 seconds.
+    /// The time of the sample that this map shows. The cluster is sampled every 15 seconds.
     pub at: Time,
     /// The nodes, ordered by name.
     pub nodes: Vec<MapNode>,
@@ -54,9 +54,11 @@ pub struct MapReplica {
 /// The connections from the replicas of a job to one destination.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub struct MapConnection {
-    /// The project of the connecting job; empty for `(proxy)`.
+    /// The project of the job that opens the connections. Empty if `job` is the placeholder
+    /// `(proxy)`.
     pub project: String,
-    /// The connecting job, or `(proxy)` for clients of proxies that are not known to be a job.
+    /// The job that opens the connections. It is the placeholder `(proxy)` for connections that
+    /// come through a proxy from clients that are not known to be a job.
     pub job: String,
     /// The destination: `PROJECT/JOB`, an address outside of the cluster, or `(proxy)` if the service
     /// behind a proxy is not known.
@@ -65,7 +67,8 @@ pub struct MapConnection {
     pub open: u64,
     /// Number of connection attempts that the destination has not answered yet.
     pub unanswered: u64,
-    /// Number of connections that were closed in the last minute; a lower bound for busy replicas.
+    /// The number of connections that were closed in the last minute. For busy replicas, the true
+    /// number may be higher.
     #[serde(default)]
     pub recent: u64,
     /// Whether some of the connections pass through a proxy.

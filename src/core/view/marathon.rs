@@ -6,12 +6,14 @@ use utoipa::ToSchema;
 
 use super::time::Time;
 
-/// Warnings about the use of Marathon's API.
+/// Warnings about how orch's Marathon-compatible API is being used.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub struct MarathonStatus {
-    /// Callers without a token in the last day, the latest first; needs `read:server`.
+    /// The callers that used the Marathon-compatible API without a token in the last day, the
+    /// latest first. Seeing them requires the permission `read:server`.
     pub anonymous: Vec<AnonymousCaller>,
-    /// Jobs with fields of their app or pod that are not honoured, as `orch status` takes them.
+    /// The jobs whose Marathon app or pod definition has fields that orch does not apply as they
+    /// were sent. Each is named in the form that the command `orch status` accepts.
     pub unmet: Vec<String>,
 }
 
@@ -20,20 +22,21 @@ pub struct MarathonStatus {
 pub struct AnonymousCaller {
     /// The caller's IP address.
     pub from: String,
-    /// The time of the caller's last recorded request; one is recorded every ten minutes.
+    /// The time of the caller's last recorded request. Only one request of a caller is recorded
+    /// every ten minutes.
     pub at: Time,
     /// The method and path of the caller's last recorded request.
     pub request: String,
-    /// The role that the caller had; absent: it was refused.
+    /// The role with which the caller's request was served. Absent if the request was refused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<String>,
 }
 
-/// The Marathon definition of a migrated job.
+/// A request to store the Marathon definition of a job that was migrated from Marathon to orch.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DeclareRequest {
-    /// The app or pod, as Marathon's API has it.
+    /// The definition of the app or pod, in the JSON format of Marathon's API.
     #[schema(value_type = Object)]
     pub definition: Map<String, Value>,
 }

@@ -3,7 +3,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// A network with `scope: cluster`.
+/// A cluster network: an overlay network across nodes, which job files declare with
+/// `scope: cluster`. The allocations on it are its members.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct NetworkRow {
     /// The owning project.
@@ -12,16 +13,19 @@ pub struct NetworkRow {
     pub name: String,
     /// The allocations on the network, by address.
     pub members: Vec<NetworkMemberRow>,
-    /// The service addresses of jobs and of their replicas.
+    /// The network's service addresses: stable IP addresses that each lead to the ready replicas of
+    /// a job, or to one particular replica.
     #[serde(default)]
     pub services: Vec<NetworkServiceRow>,
-    /// The jobs that the network's members admit, as `PROJECT/JOB`.
+    /// The jobs from outside the network that may connect to its members, as `PROJECT/JOB`. Members
+    /// name them under `allow` in their job files.
     pub allow: Vec<String>,
     /// Warnings about what needs attention.
     pub warnings: Vec<String>,
 }
 
-/// An address that stays, and leads to the ready replicas of a job.
+/// A service address: a stable IP address on a cluster network (an overlay network across nodes)
+/// that leads to the ready replicas of a job.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct NetworkServiceRow {
     /// The job's name.
@@ -30,12 +34,13 @@ pub struct NetworkServiceRow {
     pub address: String,
     /// The names that resolve to the address.
     pub names: Vec<String>,
-    /// The replica that the address leads to while that is ready; none if it leads to all.
+    /// If the address belongs to a single replica, that replica's number; the address leads to it
+    /// while it is ready. Null if the address leads to all ready replicas of the job.
     #[serde(default)]
     pub replica: Option<u32>,
 }
 
-/// An allocation on a cluster network.
+/// An allocation on a cluster network, which is an overlay network across nodes.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct NetworkMemberRow {
     /// The job's name.
@@ -46,15 +51,17 @@ pub struct NetworkMemberRow {
     pub allocation: String,
     /// The allocation's node.
     pub node: String,
-    /// The allocation's address on all its cluster networks.
+    /// The allocation's IP address. It has the same address on all cluster networks that it has
+    /// joined.
     pub address: String,
-    /// The allocation's further names.
+    /// The further DNS names of the allocation on this network, besides the name of its job.
     pub aliases: Vec<String>,
     /// Whether the job's name resolves to this allocation.
     pub ready: bool,
 }
 
-/// The nodes' part in cluster networks.
+/// The WireGuard tunnels of the nodes. They carry the traffic of cluster networks, which are
+/// overlay networks across nodes.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct TunnelList {
     /// The address range of all cluster networks.
@@ -63,34 +70,41 @@ pub struct TunnelList {
     pub items: Vec<TunnelRow>,
 }
 
-/// One node's part in cluster networks.
+/// The WireGuard tunnel and the IP addresses with which one node takes part in cluster networks,
+/// which are overlay networks across nodes.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct TunnelRow {
     /// The node.
     pub node: String,
-    /// The tunnel's backend: `kernel` or `userspace`; none if the node can't take part.
+    /// The WireGuard implementation that the node uses: `kernel` or `userspace`. Null if the node
+    /// can't take part in cluster networks.
     pub backend: Option<String>,
-    /// The node's block of addresses; none while it needs none.
+    /// The block of IP addresses from which the node's allocations get their addresses. Null as
+    /// long as the node needs no block.
     pub block: Option<String>,
     /// The UDP port of the node's tunnel.
     pub port: Option<u16>,
     /// The public key of the node's tunnel, in Base64.
     pub public_key: Option<String>,
-    /// The number of addresses of the node's allocations that have not ended.
+    /// The number of IP addresses that are in use by those allocations on the node that have not
+    /// ended.
     pub addresses: usize,
-    /// The number of addresses of ended allocations, which are not free yet.
+    /// The number of IP addresses that belonged to allocations which have ended, and that can't be
+    /// reused yet.
     pub held: usize,
-    /// The reason why the node takes no further members, or can't be reached.
+    /// The reason why no further allocations on the node can join a cluster network, or why the
+    /// node can't be reached.
     pub problem: Option<String>,
 }
 
-/// The result of testing the path from one node to another.
+/// The result of testing whether traffic on cluster networks (overlay networks across nodes) gets
+/// from one node to another.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct PathRow {
     /// The sending node.
     pub from: String,
-    /// The peer, or the sending node itself for a fault within its host; none if the test could not
-    /// run.
+    /// The node to which the test traffic was sent. It is the sending node itself if the fault is
+    /// within that node's host. Null if the test could not run.
     pub to: Option<String>,
     /// The round trip in microseconds, if the path works.
     pub round_trip_micros: Option<u64>,

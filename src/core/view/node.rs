@@ -16,7 +16,8 @@ use crate::open_enum::open_enum;
 pub struct NodeRow {
     /// The node's name, chosen by the operator.
     pub name: String,
-    /// The ID of the data directory of the node's agent, as 16 hexadecimal digits.
+    /// The ID that is stored in the data directory of the node's agent, and identifies that
+    /// directory, as 16 hexadecimal digits.
     pub id: String,
     /// The node's state; `degraded`: its host has a fault; `suspect`: heartbeats are missing.
     pub state: NodeRowState,
@@ -47,8 +48,8 @@ pub struct NodeRow {
     pub registered_at: Time,
     /// The time of the last change of the node's state.
     pub state_since: Time,
-    /// The end of the node's probation: it was lost too often, or its starts fail, and it gets no
-    /// new work until then.
+    /// If the node is on probation, the time when that ends. A node on probation gets no new
+    /// replicas, because it was lost too often or because tasks failed to start on it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub probation_until: Option<Time>,
     /// The time when the node's agent last sent a heartbeat; absent if unknown, for example after a
@@ -58,7 +59,11 @@ pub struct NodeRow {
 }
 
 open_enum! {
-    /// The state of a node.
+    /// The state of a node. `ready`: its agent is connected. `probation`: it gets no new replicas
+    /// for a while, because it was lost too often or tasks failed to start on it. `degraded`: its
+    /// host has a fault, such as a nearly full disk. `draining`: its replicas are being moved away.
+    /// `suspect`: heartbeats are missing. `lost`: they have been missing for longer than the node
+    /// timeout. `left`: its agent has stopped all tasks and signed off.
     NodeRowState {
         Ready = "ready",
         Probation = "probation",
@@ -88,8 +93,8 @@ pub struct NodeStatus {
     /// The node's row in the list of nodes.
     #[serde(flatten)]
     pub row: NodeRow,
-    /// The names of the capabilities of the node's agent; absent for releases up to 0.4, and below
-    /// format 5.
+    /// The names of the features that the node's agent supports. Absent for agents up to version
+    /// 0.4, and while the cluster uses a log format older than 5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub capabilities: Option<Vec<String>>,
     /// Directories from which host paths may be mounted.
@@ -100,8 +105,9 @@ pub struct NodeStatus {
     /// The node's drain; absent if it is not draining.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drain: Option<DrainRow>,
-    /// The anonymous volumes that a drain without `move_volumes` leaves behind, or would, and the
-    /// services whose image may change with their move.
+    /// Warnings about draining this node. They name the anonymous volumes that stay behind unless
+    /// the drain is requested with `move_volumes`, and the services that may get a different image
+    /// when they move to another node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub drain_warnings: Vec<String>,
     /// The last measured usage; absent if its agent is not connected.
@@ -116,21 +122,23 @@ pub struct NodeStatus {
 pub struct DrainRow {
     /// The time when the drain started.
     pub since: Time,
-    /// When everything left is stopped at once; absent: never.
+    /// The time when all allocations that are still on the node are stopped at once. Absent if the
+    /// drain has no deadline.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline: Option<Time>,
     /// Whether the deadline has passed.
     #[serde(default)]
     pub overdue: bool,
-    /// Allocations that have not ended yet, those that can't move first.
+    /// The allocations on the node that have not ended yet. Those that can't move are listed first.
     #[serde(default)]
     pub left: Vec<DrainLeft>,
-    /// The volumes that follow the drain, and have not arrived yet; the first 50.
+    /// The volumes that the drain moves to other nodes, and that have not arrived there yet. Only
+    /// the first 50 are listed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<crate::volume_move::DrainVolume>,
 }
 
-/// An allocation that is left on a draining node.
+/// An allocation that is still on a node which is being drained.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DrainLeft {
     /// The allocation.
@@ -138,12 +146,14 @@ pub struct DrainLeft {
     /// The allocation's replica, for example `db.0`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replica: Option<String>,
-    /// The replica and why it is left: `db.0 stays: its data (volume pg) is on n1`.
+    /// The replica's name and the reason why it is still on the node, for example
+    /// `db.0 stays: its data (volume pg) is on n1`.
     pub message: String,
-    /// Whether the allocation will move or stop by itself; others are stopped at the deadline, if
-    /// there is one.
+    /// Whether the allocation will move or end without an operator's help. If not, it stays until
+    /// the drain's deadline stops it, provided that the drain has a deadline.
     pub moves: bool,
-    /// Whether the allocation has no replacement yet: the deadline would stop it without one.
+    /// Whether the allocation belongs to a service and has no replacement on another node yet. If
+    /// the drain's deadline passed now, it would be stopped without a replacement.
     #[serde(default)]
     pub alone: bool,
 }
@@ -157,7 +167,7 @@ pub struct NodeUsage {
     pub memory_used: u64,
     /// Disk space in use, in bytes.
     pub disk_used: u64,
-    /// Running containers and processes of orch.
+    /// The number of containers and processes that orch is running on the node.
     pub containers_running: u32,
 }
 
@@ -173,10 +183,12 @@ pub struct EligibilityRequest {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DrainRequest {
-    /// The time after which everything left is stopped at once, for example `10m` [default: never].
+    /// How long the drain may take, for example `10m`. After that, all allocations that are still
+    /// on the node are stopped at once [default: never].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline: Option<String>,
-    /// Whether to move all named volumes with their jobs, not only those with `move: auto`.
+    /// Whether to move the data of all named volumes to other nodes together with their jobs.
+    /// Otherwise only volumes that job files mark with `move: auto` are moved.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub move_volumes: bool,
 }

@@ -20,14 +20,16 @@ pub struct NotificationOwner {
     pub project: Option<String>,
 }
 
-/// The destination of notifications. It is stored sealed, and never returned.
+/// Where and how a receiver sends notifications about alerts. These settings are stored encrypted,
+/// and the API never returns them.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ReceiverDestination {
     /// The receiver's type.
     #[serde(rename = "type")]
     pub kind: ReceiverType,
-    /// The URL, for all types but `email` [default for `pagerduty`: its Events API].
+    /// The URL to which notifications are sent. It applies to every type of receiver except `email`
+    /// [default for `pagerduty`: PagerDuty's Events API].
     pub url: String,
     /// The recipients of mail.
     pub email: Vec<String>,
@@ -51,10 +53,12 @@ pub struct ReceiverDestination {
     /// The template of a webhook's body [default: Alertmanager's JSON].
     #[serde(skip_serializing_if = "String::is_empty")]
     pub template: String,
-    /// The template of the URL that gets a webhook's resolutions [default: `url`].
+    /// For a webhook, the template of the URL that is called when alerts are resolved [default: the
+    /// same URL as for firing alerts, in `url`].
     #[serde(skip_serializing_if = "String::is_empty")]
     pub resolve_url: String,
-    /// The console's address in links [default: that of the server that sends].
+    /// The address of orch's web console, used for links in notifications [default: the address of
+    /// the server that sends the notification].
     #[serde(skip_serializing_if = "String::is_empty")]
     pub console_url: String,
 }
@@ -66,7 +70,8 @@ impl fmt::Debug for ReceiverDestination {
 }
 
 open_enum! {
-    /// The type of a receiver of notifications.
+    /// The type of a receiver, which is a destination for notifications about alerts. A `heartbeat`
+    /// receiver gets a regular POST, for an outside service that raises an alarm when those stop.
     ReceiverType {
         Webhook = "webhook",
         PagerDuty = "pagerduty",
@@ -90,35 +95,38 @@ impl From<ReceiverKind> for ReceiverType {
     }
 }
 
-/// The settings of a receiver.
+/// The settings of a receiver, which is a destination for notifications about alerts.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct PutReceiver {
     /// The destination of the receiver's notifications.
     pub destination: ReceiverDestination,
-    /// Whether to allow a host name that resolves to a loopback address.
+    /// Whether the destination may have a host name that resolves to a loopback address.
     pub local: bool,
     /// The labels that an alert must all have for the receiver to get it.
     pub matchers: BTreeMap<String, String>,
-    /// Further conditions in Alertmanager's syntax, for example `severity=~"page|critical"`.
+    /// Further conditions on an alert's labels, which it must meet for the receiver to get it. They
+    /// use Alertmanager's syntax, for example `severity=~"page|critical"`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub filters: Vec<String>,
     /// The labels by which alerts are grouped: alerts with the same values share a notification
     /// [default: alertname, project].
     pub group_by: Option<Vec<String>>,
-    /// How long a change waits for others of its group [default: 5s].
+    /// How long to wait after an alert has changed before notifying, so that changes of other
+    /// alerts in the same group go into the same notification [default: 5s].
     pub group_wait: Option<String>,
-    /// The time between notifications about changes of a group [default: 30s].
+    /// The minimum time between two notifications about changes in the same group of alerts
+    /// [default: 30s].
     pub group_interval: Option<String>,
     /// The time after which a notification is repeated [default: 4h; for alertmanager and
     /// heartbeat: 1m].
     pub repeat_interval: Option<String>,
 }
 
-/// A receiver.
+/// A receiver: a destination for notifications about alerts, such as a webhook or email addresses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ReceiverRow {
-    /// The receiver's project; none: it gets all alerts of the cluster.
+    /// The project whose alerts the receiver gets. Null if it gets all alerts of the cluster.
     pub project: Option<String>,
     /// The receiver's name.
     pub name: String,
@@ -129,20 +137,25 @@ pub struct ReceiverRow {
     pub state: ReceiverState,
     /// The labels that an alert must all have for the receiver to get it.
     pub matchers: BTreeMap<String, String>,
-    /// Further conditions in Alertmanager's syntax, for example `severity=~"page|critical"`.
+    /// Further conditions on an alert's labels, which it must meet for the receiver to get it. They
+    /// use Alertmanager's syntax, for example `severity=~"page|critical"`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub filters: Vec<String>,
     /// The labels by which alerts are grouped.
     pub group_by: Vec<String>,
-    /// How long a change waits for others of its group.
+    /// How long orch waits after an alert has changed before notifying, so that changes of other
+    /// alerts in the same group go into the same notification.
     pub group_wait: String,
-    /// The time between notifications about changes of a group.
+    /// The minimum time between two notifications about changes in the same group of alerts.
     pub group_interval: String,
     /// The time after which a notification is repeated.
     pub repeat_interval: String,
-    /// The number of alerts whose firing or resolution is not delivered, suppressed ones included.
+    /// The number of alerts about which the receiver has not yet been notified that they fire or
+    /// are resolved. This includes alerts whose notifications are suppressed, for example by a
+    /// silence.
     pub queued: u64,
-    /// The number of resolved alerts that did not fit into the receiver's queue.
+    /// The number of notifications about resolved alerts that were discarded because the receiver's
+    /// queue was full.
     pub dropped: u64,
     /// The time of the last delivery.
     pub delivered_at: Option<Time>,
@@ -150,13 +163,16 @@ pub struct ReceiverRow {
     pub failed_at: Option<Time>,
     /// The reason why the receiver is failing.
     pub error: Option<String>,
-    /// Warnings about conditions that probably don't select what was meant.
+    /// Warnings about label conditions in `matchers` or `filters` that probably don't select the
+    /// intended alerts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
 
 open_enum! {
-    /// Whether notifications reach a receiver.
+    /// Whether notifications about alerts reach a receiver. `unused`: nothing was delivered to it
+    /// yet. `healthy`, `failing`: deliveries succeed, or fail. `paused`: deliveries were paused
+    /// when the receiver was restored from a snapshot.
     ReceiverState {
         /// Nothing was delivered to it yet.
         Unused = "unused",
@@ -167,15 +183,16 @@ open_enum! {
     }
 }
 
-/// A new silence.
+/// A request to create a silence, which mutes the notifications of matching alerts for some time.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct PutSilence {
-    /// The name of the alerts; empty: any.
+    /// The name of the alerts to silence. If it is empty, alerts of any name match.
     pub alert: String,
     /// The labels that an alert must all have to be silenced.
     pub matchers: BTreeMap<String, String>,
-    /// Further conditions in Alertmanager's syntax, for example `severity=~"page|critical"`.
+    /// Further conditions on an alert's labels, which it must meet to be silenced. They use
+    /// Alertmanager's syntax, for example `severity=~"page|critical"`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub filters: Vec<String>,
     /// The time when the silence begins [default: now].
@@ -183,36 +200,38 @@ pub struct PutSilence {
     pub starts_at: Option<Time>,
     /// How long the silence lasts, for example 2h.
     pub duration: String,
-    /// The reason.
+    /// The reason for the silence, as free text.
     pub comment: String,
 }
 
-/// A silence.
+/// A silence, which mutes the notifications of matching alerts for some time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SilenceRow {
     /// The silence's ID.
     pub id: u64,
-    /// The silence's project; none: it applies to the whole cluster.
+    /// The project whose alerts are silenced. Null if the silence applies to the whole cluster.
     pub project: Option<String>,
-    /// The name of the alerts; empty: any.
+    /// The name of the alerts that are silenced. If it is empty, alerts of any name match.
     pub alert: String,
     /// The labels that an alert must all have to be silenced.
     pub matchers: BTreeMap<String, String>,
-    /// Further conditions in Alertmanager's syntax, for example `severity=~"page|critical"`.
+    /// Further conditions on an alert's labels, which it must meet to be silenced. They use
+    /// Alertmanager's syntax, for example `severity=~"page|critical"`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub filters: Vec<String>,
-    /// The time when the silence begins; absent if that was at once.
+    /// The time when the silence begins. Absent if it began as soon as it was created.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub starts_at: Option<Time>,
     /// The time when the silence expires.
     pub until: Time,
     /// The caller that created the silence.
     pub created_by: String,
-    /// The reason.
+    /// The reason for the silence, as its creator gave it.
     pub comment: String,
     /// The number of firing alerts that the silence matches.
     pub firing: u64,
-    /// Warnings about conditions that probably don't select what was meant.
+    /// Warnings about label conditions in `matchers` or `filters` that probably don't select the
+    /// intended alerts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }

@@ -7,14 +7,14 @@ use utoipa::ToSchema;
 
 use super::job::{FieldChange, Unplaced};
 
-/// The plan of a job file.
+/// The plan of a job file: a dry run that shows what submitting the file would change.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct PlanReply {
     /// The plans of the jobs, one per document of the job file, in order.
     pub jobs: Vec<JobPlan>,
 }
 
-/// The plan of one job.
+/// What submitting a job file would change for one of its jobs.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JobPlan {
     /// The owning project.
@@ -23,13 +23,14 @@ pub struct JobPlan {
     pub job: String,
     /// The job's type: `service`, `batch` or `system`.
     pub r#type: String,
-    /// The action on the job: `create`, `update`, `start` (it is stopped or finished) or `none`.
+    /// What the submission would do to the job: `create` it, `update` it, `start` it again because
+    /// it is stopped or finished, or nothing (`none`).
     pub action: String,
     /// The job's current version; 0 if it does not exist.
     pub version_now: u64,
     /// The job's version after the submission.
     pub version_then: u64,
-    /// Whether running replicas are unaffected.
+    /// Whether the change would apply without replacing the replicas that are running.
     pub in_place: bool,
     /// The changed fields.
     pub changes: Vec<FieldChange>,
@@ -46,20 +47,22 @@ pub struct JobPlan {
     /// node has them already.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub new_volumes: Vec<String>,
-    /// The images that the job's first nodes would run; for a workflow or unplaced replicas, those of
-    /// the nodes that could get them. Names that a registry resolves at each start are left out.
+    /// The images that the job would run on the first nodes on which it would be placed. For a
+    /// workflow, or for replicas that would get no node, the images are those on the nodes that
+    /// could run them. Image names that are resolved at a registry at each start are left out.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub images: Vec<PlannedImage>,
 }
 
-/// The image that a node would run under a name.
+/// The image to which an image name in the job file would resolve on one node.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub struct PlannedImage {
     /// The name in the job file.
     pub name: String,
     /// The node.
     pub node: String,
-    /// The image's ID, which differs between image stores; absent if there is a problem.
+    /// The image's ID on the node. The same image can have different IDs in different kinds of
+    /// image store. Absent if the image is not known; `problem` then says why.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
     /// The image's digest in its registry.
@@ -85,7 +88,8 @@ pub struct VolumePlanReply {
 pub struct StartPlanReply {
     /// Why no node could run a job or one of its steps; empty if each fits a node.
     pub placement: Vec<String>,
-    /// Why the triggers of a job would start no run, for example since it is paused.
+    /// The reasons why a workflow's triggers, such as its schedule, would start no run, for example
+    /// because the workflow is paused.
     pub triggers: Vec<String>,
 }
 
@@ -100,7 +104,7 @@ pub struct PlannedPlacement {
     pub node: String,
     /// The host port of each named port.
     pub ports: BTreeMap<String, u16>,
-    /// The allocation that it would replace.
+    /// The ID of the existing allocation that the new placement would replace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaces: Option<String>,
 }
@@ -116,6 +120,6 @@ pub struct PlannedStop {
     pub index: u32,
     /// The node.
     pub node: String,
-    /// The reason.
+    /// The reason why the allocation would be stopped.
     pub reason: String,
 }

@@ -8,18 +8,20 @@ use crate::jobfile::writer::duration;
 use crate::model::policy::{Policy, PolicyCheck, PolicyRule};
 use crate::model::quota::Measure;
 
-/// A policy, as its file has it.
+/// An admission policy: rules that a job must meet to be accepted. The fields are those of the
+/// policy's file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PolicyRow {
     /// The policy's name.
     pub policy: String,
-    /// The project whose jobs the policy concerns; absent: all.
+    /// The project to whose jobs the policy applies. Absent if it applies to all projects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
     /// The policy's rules.
     #[schema(value_type = Vec<Object>)]
     pub rules: Vec<Map<String, Value>>,
-    /// The scanner that has to allow each image.
+    /// The external image scanner that must approve each image of a job, if the policy has one: its
+    /// `url`, its `timeout`, and in `silent` whether to `allow` or `refuse` if it does not answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>)]
     pub scanner: Option<Value>,
@@ -70,16 +72,19 @@ fn rule(rule: &PolicyRule) -> Map<String, Value> {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct PolicyQuery {
-    /// The project, if the file names none [default: all projects].
+    /// The project to which the policies apply, if the policy file names no project [default: all
+    /// projects].
     pub project: Option<String>,
 }
 
-/// The existing jobs that policies would refuse.
+/// The result of testing admission policies against the existing jobs: which of them the policies
+/// would refuse.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PolicyTest {
-    /// The number of jobs that the policies concern.
+    /// The number of existing jobs to which the policies apply.
     pub jobs: u64,
-    /// The number of kept versions of the jobs that the policies concern.
+    /// The number of job versions that were tested: the stored versions of all jobs to which the
+    /// policies apply.
     pub versions: u64,
     /// The refusals, ordered by job, newest version first.
     pub refusals: Vec<PolicyRefusal>,
@@ -87,7 +92,7 @@ pub struct PolicyTest {
     pub more: u64,
 }
 
-/// A rule that versions of a job break.
+/// A rule of an admission policy that one or more versions of an existing job violate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PolicyRefusal {
     /// The job's project.
@@ -96,10 +101,10 @@ pub struct PolicyRefusal {
     pub job: String,
     /// The versions that break the rule, newest first.
     pub versions: Vec<u64>,
-    /// Whether the job's current version is among `versions`.
+    /// Whether the job's current version is one of those that violate the rule.
     pub current: bool,
     /// The policy.
     pub policy: String,
-    /// The refusal.
+    /// The message with which the policy would refuse the job.
     pub message: String,
 }

@@ -5,7 +5,9 @@ use utoipa::ToSchema;
 
 use crate::open_enum::open_enum;
 
-/// The settings of a pool, with either `webhook` or `job`.
+/// The settings of a pool: a group of nodes that orch grows and shrinks with demand. To start or
+/// stop hosts, orch calls the pool's provider, which is a webhook or a batch job of yours. Set
+/// either `webhook` or `job`.
 #[derive(Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PutPool {
@@ -16,21 +18,24 @@ pub struct PutPool {
     pub min: usize,
     /// The maximum number of nodes.
     pub max: usize,
-    /// The URL that requests are posted to. It is stored sealed.
+    /// The URL to which orch posts its requests to start or stop nodes. It is stored encrypted.
     pub webhook: Option<String>,
-    /// The batch job that gets requests in `ORCH_POOL`: `NAME` or `PROJECT/NAME`.
+    /// The batch job that orch runs for each request to start or stop nodes, as `NAME` or
+    /// `PROJECT/NAME`. The job gets the request as JSON in the environment variable `ORCH_POOL`.
     pub job: Option<String>,
-    /// How long work waits before nodes are requested [default: 5s].
+    /// How long replicas must wait for a node before orch requests more nodes [default: 5s].
     pub grow_after: Option<String>,
-    /// How long a node is not needed before it is drained [default: 5m].
+    /// How long a node must be unneeded before orch drains it to shrink the pool [default: 5m].
     pub shrink_after: Option<String>,
     /// How long a node may take to join, to stop, or to reconnect [default: 10m].
     pub boot_timeout: Option<String>,
-    /// The time after which a drain is cancelled [default: 10m].
+    /// How long the drain of an unneeded node may take before orch cancels the drain
+    /// [default: 10m].
     pub drain_timeout: Option<String>,
 }
 
-/// A pool.
+/// A pool: a group of nodes that orch grows and shrinks with demand. To start or stop hosts, orch
+/// calls the pool's provider, which is a webhook or a batch job of yours.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct PoolRow {
     /// The pool's name.
@@ -43,7 +48,8 @@ pub struct PoolRow {
     pub min: usize,
     /// The maximum number of nodes.
     pub max: usize,
-    /// The number of `nodes` and `booting`.
+    /// The number of nodes that the pool should have: those that have joined (`nodes`) plus those
+    /// that are being started (`booting`).
     pub wanted: usize,
     /// The nodes that have joined, without those that are stopping.
     pub nodes: Vec<String>,
@@ -51,16 +57,17 @@ pub struct PoolRow {
     pub booting: Vec<String>,
     /// The nodes that the provider is asked to stop.
     pub stopping: Vec<String>,
-    /// The job that is the pool's provider; absent with a webhook.
+    /// The batch job that orch runs to start or stop the pool's hosts. Absent if a webhook does
+    /// that instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,
-    /// How long work waits before nodes are requested.
+    /// How long replicas must wait for a node before orch requests more nodes.
     pub grow_after: String,
-    /// How long a node is not needed before it is drained.
+    /// How long a node must be unneeded before orch drains it to shrink the pool.
     pub shrink_after: String,
     /// How long a node may take to join, to stop, or to reconnect.
     pub boot_timeout: String,
-    /// The time after which a drain is cancelled.
+    /// How long the drain of an unneeded node may take before orch cancels the drain.
     pub drain_timeout: String,
     /// The reason why the pool grows, or does not.
     pub growth: String,

@@ -7,17 +7,20 @@ use super::time::Time;
 use crate::model::preview::PreviewSpec;
 use crate::source::SourceRowState;
 
-/// The settings of previews. They need write:project.
+/// The settings for previews of a source, which is a Git repository that the cluster deploys from.
+/// A preview is a temporary project that runs the jobs of one branch. Setting previews requires the
+/// permission write:project.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PreviewSettings {
-    /// The pattern of the branches that get a preview; `*` is any text.
+    /// The pattern for the names of the branches that get a preview. `*` matches any text.
     pub branches: String,
-    /// The project that each preview is a copy of [default: that of the source].
+    /// The template project, whose settings are copied to the project of each preview [default: the
+    /// project of the source].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub like: Option<String>,
-    /// The quota of each preview [default: cpu=2,memory=4Gi,replicas=20,jobs=20, or the template's
-    /// if lower].
+    /// The quota of each preview's project [default: cpu=2,memory=4Gi,replicas=20,jobs=20, or the
+    /// quota of the template project in `like` where that is lower].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max: Option<String>,
     /// How long each preview stays after its last commit [default: 3d].
@@ -29,30 +32,35 @@ pub struct PreviewSettings {
     /// The domain of the previews' host names [default: localhost].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub domain: Option<String>,
-    /// Whether the workflows of previews keep their schedules.
+    /// Whether scheduled workflows also run on their schedules in previews.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub schedules: bool,
-    /// Whether previews get the secrets of `like`, which must be another project than the source's.
+    /// Whether previews get the secrets of the template project that `like` names. If so, the
+    /// template must not be the source's own project.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub secrets: bool,
 }
 
-/// A branch that matches a source's pattern of previews.
+/// A branch that should get a preview, because its name matches the preview pattern of a source (a
+/// Git repository that the cluster deploys from). A preview is a temporary project that runs the
+/// jobs of one branch.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct PreviewRow {
     /// The branch's name.
     pub branch: String,
-    /// The project of the branch's preview, which has a source of the same name as this one.
+    /// The project that runs the branch's preview. It has its own source, which follows the branch,
+    /// and has the same name as the source that created the preview.
     pub project: String,
     /// The ID of the branch's newest commit.
     pub commit: String,
-    /// The state of the preview's source; without a source `waiting`, `refused` or `ended`.
+    /// The state of the source that deploys the branch in the preview's project. If the preview has
+    /// no such source, the state is `waiting`, `refused` or `ended`, and `message` says why.
     pub state: SourceRowState,
     /// The reason for the state.
     pub message: String,
     /// The preview's host names.
     pub hosts: Vec<String>,
-    /// The end of the preview's lifetime, while it exists.
+    /// The time when the preview expires. Set only while the preview exists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<Time>,
 }

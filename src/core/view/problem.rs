@@ -6,9 +6,10 @@ use utoipa::ToSchema;
 /// An error response, as `application/problem+json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ProblemDetails {
-    /// The problem's type: `urn:orch:problem:` followed by the code.
+    /// The problem's type as a URI: `urn:orch:problem:` followed by the error code that is in
+    /// `code`.
     pub r#type: String,
-    /// A short description of the code.
+    /// A short, general description of this kind of error.
     pub title: String,
     /// The HTTP status.
     pub status: u16,
@@ -17,14 +18,15 @@ pub struct ProblemDetails {
     /// A stable code: `not_found`, `conflict`, `invalid`, `too_large`, `key_reused`,
     /// `name_taken`, `no_leader`, `outcome_unknown`, `stopping`, …
     pub code: String,
-    /// The code of the reason why a change was refused, if that has a code of its own, such as
-    /// `tree_not_empty`.
+    /// A more specific code than `code` for why a change was refused, such as `tree_not_empty`.
+    /// Only some refusals have one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
     /// Each problem in a job file or request body, with its position.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<FieldProblem>,
-    /// The smallest index from which an event stream can be resumed; only for one that can't be.
+    /// The smallest event index from which a stream of events can still be resumed. Present only if
+    /// the request tried to resume a stream from a position that is no longer available.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oldest_index: Option<u64>,
 }

@@ -14,7 +14,8 @@ use crate::open_enum::open_enum;
 /// The name that stands for all projects where a name is shared.
 pub const ALL_PROJECTS: &str = "*";
 
-/// A project.
+/// A project: a namespace that owns jobs, secrets, variables and volumes, and has its own quota and
+/// members.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ProjectRow {
     /// The project's name.
@@ -31,21 +32,30 @@ pub struct ProjectRow {
     pub members: BTreeMap<String, String>,
     /// The highest priority that the project's jobs may have.
     pub max_priority: u8,
-    /// The default reservations of tasks, in cores and bytes.
+    /// The resources that a task reserves if its job file does not set them, by resource. CPU is in
+    /// cores, and memory and disk are in bytes.
     pub defaults: BTreeMap<String, f64>,
-    /// The constraints for the project's nodes; its jobs run only on nodes that match all of them.
+    /// Placement constraints for all jobs of the project, for example `node.class == gpu`. The jobs
+    /// run only on nodes that match all of them.
     pub nodes: Vec<String>,
-    /// Whether other projects stay off the nodes that match `nodes`.
+    /// Whether the nodes that match the project's constraints (in `nodes`) are reserved for it, so
+    /// that jobs of other projects don't run there.
     pub exclusive: bool,
-    /// Whether the project's processes have their own user, and its named volumes are its own.
+    /// Whether the project is isolated on its nodes: tasks that are host processes run as a Unix
+    /// user of its own, and its named volumes get a prefix that separates them from other
+    /// projects'.
     pub isolate: bool,
-    /// Whether the project's tokens have IDs of their own in Marathon's and Chronos' APIs.
+    /// Whether the project has its own namespace of app and job IDs in the APIs that are compatible
+    /// with Marathon and Chronos. If so, its tokens see only that namespace, and not the one that
+    /// other projects share.
     #[serde(default)]
     pub own_ids: bool,
-    /// The project's weight when projects share capacity beyond their guarantees.
+    /// The project's weight when projects compete for capacity beyond their guaranteed resources. A
+    /// higher weight gives the project a larger share.
     pub weight: u32,
-    /// The largest part of the cluster that the project reserves of any resource, divided by its
-    /// weight. Of equal priorities, the project with the lowest is served first.
+    /// The project's dominant share: the largest fraction of any of the cluster's resources that it
+    /// reserves, divided by its `weight`. Among replicas of equal priority, those of the project
+    /// with the lowest share are placed first.
     pub share: f64,
     /// The amounts that the project reserves and may reserve: `cpu`, `memory`, `disk`, `gpu`,
     /// `replicas`, `jobs`, `volumes`, `messages`, `images`.
@@ -56,12 +66,16 @@ pub struct ProjectRow {
     pub message: String,
     /// The time when the project was created.
     pub created_at: Time,
-    /// The token that created the project; empty if a job, a variable or a token named it first.
+    /// The name of the token that created the project. Empty if the project was created implicitly,
+    /// because a job, a variable or a token referred to it before it existed.
     pub created_by: String,
 }
 
 open_enum! {
-    /// The state of a project.
+    /// The state of a project. `inactive`: submitted jobs wait until the project is started.
+    /// `active`: jobs run. `paused`: no new replica or workflow run starts. `completed`: its jobs
+    /// are stopped, and it is read-only. `deleting`: it disappears when its last replica has
+    /// stopped.
     ProjectRowState {
         Inactive = "inactive",
         Active = "active",
@@ -83,21 +97,24 @@ impl From<ProjectState> for ProjectRowState {
     }
 }
 
-/// One resource of a project, in cores, bytes or as a count.
+/// A project's quota for one resource, and how much of it the project reserves. Amounts are in
+/// cores for CPU, in bytes for sizes, and otherwise counts.
 #[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 pub struct QuotaRow {
     /// The amount that is reserved now.
     pub reserved: f64,
-    /// The reserved amount beyond the guarantee; only for resources of nodes.
+    /// The part of the reserved amount that the project's guarantee does not cover. Replicas that
+    /// use it can be preempted. Reported only for `cpu`, `memory`, `disk` and `gpu`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub borrowed: Option<f64>,
-    /// The guaranteed amount.
+    /// The amount that the project is configured to get, whatever other projects run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub guaranteed: Option<f64>,
-    /// The guaranteed amount, given the capacity of the current nodes.
+    /// The amount that is actually guaranteed at present. Guarantees shrink in proportion when the
+    /// cluster lacks capacity, for example while nodes are lost or draining.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub guaranteed_now: Option<f64>,
-    /// The maximum.
+    /// The most that the project may reserve of this resource.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max: Option<f64>,
 }
@@ -110,39 +127,47 @@ pub struct ProjectStatus {
     pub row: ProjectRow,
     /// Jobs with replicas that are not placed, by priority and age.
     pub waiting_jobs: Vec<WaitingJob>,
-    /// The budget of the project's runs in the current period, if it has one.
+    /// The project's budget, which limits what the runs of its workflows may spend, with the
+    /// spending in the current period. Not set if the project has no budget.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub budget: Option<Spending>,
     /// The policies that apply to the project's jobs.
     pub policies: Vec<String>,
-    /// The names that are shared by the project or with it, then the first of the others that it
-    /// owns.
+    /// Host names, URL paths, volumes and networks with the projects that own them. First come
+    /// those that this project shares with others or that others share with it, then some of the
+    /// rest that it owns.
     #[serde(default)]
     pub names: Vec<NameRow>,
-    /// The number of further names that the project owns.
+    /// The number of further host names, paths, volumes and networks that the project owns, but
+    /// that are left out of the list `names`.
     #[serde(default)]
     pub more_names: u64,
-    /// The exceptions that the project's jobs keep from before projects were separated.
+    /// What the project's existing jobs may keep although new jobs would be refused it, because
+    /// they already had it when the cluster began to check tokens and to separate projects.
     #[serde(default)]
     pub exceptions: Vec<ExceptionRow>,
 }
 
-/// A host name, path, volume or network with its owner.
+/// A name that only one project can own: a host name, a URL path, a volume or a network, or a job
+/// that is shared. Other projects can use the name only if its owner shares it with them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NameRow {
     /// The kind of the name.
     pub kind: OwnedNameKind,
     /// The name.
     pub name: String,
-    /// The project that owns the name; empty after a release.
+    /// The project that owns the name. Empty if the owner has released the name, so that no project
+    /// owns it.
     pub owner: String,
-    /// The other projects that may use the name; `*` for all. Empty for a project that is not the
-    /// owner.
+    /// The other projects that may use the name, or `*` for all projects. Only the owner sees this
+    /// list: it is empty in the status of any other project.
     pub shared_with: Vec<String>,
 }
 
 open_enum! {
-    /// The kind of a name that a project can own.
+    /// The kind of a name that a project can own or share with other projects: a host name
+    /// (`host`), a URL path that is exposed without a host name (`path`), a named volume, a
+    /// network, or a job.
     OwnedNameKind {
         Host = "host",
         Path = "path",
@@ -164,31 +189,38 @@ impl From<NameKind> for OwnedNameKind {
     }
 }
 
-/// A change of a name that a project owns.
+/// A request to change which project owns, or may use, a host name, URL path, volume, network or
+/// job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NameRequest {
-    /// The change: `claim`, `release`, `share` or `unshare`.
+    /// The change: `claim` makes the project the name's owner, `release` ends its ownership,
+    /// `share` lets another project use the name, and `unshare` ends that.
     pub action: String,
     /// The kind of the name.
     pub kind: OwnedNameKind,
     /// The name.
     pub name: String,
-    /// The other project, or `*` for all; only for `share` and `unshare`.
+    /// The project with which to share the name or to stop sharing it, or `*` for all projects. It
+    /// applies only to the actions `share` and `unshare`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub with: Option<String>,
 }
 
-/// Something that a job keeps from before projects were separated.
+/// Something that an existing job may keep although a new job would be refused it, such as a host
+/// name that another project owns. The job already had it when the cluster began to check tokens
+/// and to separate projects.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ExceptionRow {
     /// The job's project.
     pub project: String,
     /// The job.
     pub job: String,
-    /// The exception, as the rest of a sentence that begins with the job.
+    /// What the job may keep, in words. The text is written to follow the job's name, with which it
+    /// forms a sentence.
     pub keeps: String,
-    /// The permission that another job would need for the same; empty for a name.
+    /// The permission that would be needed to submit a new job with the same setting. Empty if the
+    /// exception is the use of a name, such as a host name, that another project owns.
     pub permission: String,
 }
 
@@ -197,7 +229,8 @@ pub struct ExceptionRow {
 pub struct WaitingJob {
     /// The job's name in the project.
     pub job: String,
-    /// The number of unplaced replicas; of a workflow, its steps that wait for a node.
+    /// The number of the job's replicas that have no node. For a workflow, the number of its steps
+    /// that wait for a node.
     pub replicas: u32,
     /// The job's priority.
     pub priority: u8,
@@ -217,48 +250,61 @@ pub enum Amount {
     Text(String),
 }
 
-/// Settings of a project. What is absent stays as it is; in maps, `null` removes a key.
+/// The settings with which to create or change a project. A field that is absent is not changed. In
+/// a field that is a map, a `null` value removes that key.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ProjectRequest {
-    /// The project's name; only when it is created.
+    /// The project's name. It applies only when the project is created.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// Whether the project stays inactive until it is started; only when it is created.
+    /// Whether to create the project inactive, so that its jobs wait until the project is started.
+    /// It applies only when the project is created.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub inactive: bool,
-    /// The project whose settings, budget, variables and policies a new project gets; no secrets.
-    /// Only when it is created.
+    /// An existing project to use as a template: the new project gets a copy of its settings,
+    /// budget, variables and policies, but not of its secrets. It applies only when the project is
+    /// created.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub like: Option<String>,
     /// The project's purpose.
     pub description: Option<String>,
     /// The project's labels.
     pub labels: BTreeMap<String, Option<String>>,
-    /// Tokens with their role: `viewer`, `operator`, `developer` or `admin`.
+    /// The project's members. Each key is the name of a token, and its value is the token's role in
+    /// the project: `viewer`, `operator`, `developer` or `admin`.
     pub members: BTreeMap<String, Option<String>>,
     /// The highest priority that the project's jobs may have, 1 to 100.
     pub max_priority: Option<u8>,
-    /// The default reservations of tasks: `cpu`, `memory`, `disk`.
+    /// The resources that a task reserves if its job file does not set them. The keys are `cpu`,
+    /// `memory` and `disk`.
     #[schema(value_type = BTreeMap<String, Amount>)]
     pub defaults: BTreeMap<String, Option<Amount>>,
-    /// Constraints for the project's nodes, for example `node.class == gpu`.
+    /// Placement constraints for all jobs of the project, for example `node.class == gpu`. The jobs
+    /// run only on nodes that match all of them.
     pub nodes: Option<Vec<String>>,
-    /// Whether other projects stay off the nodes that match `nodes`.
+    /// Whether the nodes that match the project's constraints (in `nodes`) are reserved for it, so
+    /// that jobs of other projects don't run there.
     pub exclusive: Option<bool>,
-    /// Whether the project's processes have their own user, and its named volumes are its own.
+    /// Whether the project is isolated on its nodes: tasks that are host processes run as a Unix
+    /// user of its own, and its named volumes get a prefix that separates them from other
+    /// projects'.
     pub isolate: Option<bool>,
-    /// Whether the project's tokens have IDs of their own in Marathon's and Chronos' APIs.
+    /// Whether the project has its own namespace of app and job IDs in the APIs that are compatible
+    /// with Marathon and Chronos. If so, its tokens see only that namespace, and not the one that
+    /// other projects share.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub own_ids: Option<bool>,
     /// The project's guaranteed resources: `cpu`, `memory`, `disk`, `gpu`.
     #[schema(value_type = BTreeMap<String, Amount>)]
     pub guaranteed: BTreeMap<String, Option<Amount>>,
-    /// The project's maximums: `cpu`, `memory`, `disk`, `gpu`, `replicas`, `jobs`, `volumes`,
-    /// `messages`, `images`.
+    /// The upper limits of the project's quota. The keys are `cpu`, `memory`, `disk`, `gpu`,
+    /// `replicas`, `jobs`, `volumes`, `messages` (bytes stored in topics) and `images` (bytes of
+    /// pushed images).
     #[schema(value_type = BTreeMap<String, Amount>)]
     pub max: BTreeMap<String, Option<Amount>>,
-    /// The project's weight when projects share capacity beyond their guarantees.
+    /// The project's weight when projects compete for capacity beyond their guaranteed resources. A
+    /// higher weight gives the project a larger share.
     pub weight: Option<u32>,
 }
 
@@ -313,7 +359,8 @@ pub struct ProjectUsage {
     pub gaps: Vec<String>,
 }
 
-/// Resources multiplied by time.
+/// The resources that were reserved and used over a period, as amounts multiplied by hours: 2 cores
+/// for 3 hours are 6 core hours.
 #[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 pub struct Hours {
     /// Reserved core hours.

@@ -6,16 +6,17 @@ use utoipa::{IntoParams, ToSchema};
 use super::open_enum::open_enum;
 use super::time::Time;
 
-/// The status of a proxy, which it reports every few seconds.
+/// The status of a proxy, which is one of the cluster's load balancers. Each proxy reports its
+/// status every few seconds.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ProxyRow {
     /// The proxy's name.
     pub name: String,
     /// The proxy's host, or the address on which it listens.
     pub address: String,
-    /// The proxy's release.
+    /// The version of orch that the proxy runs.
     pub version: String,
-    /// The names of the proxy's capabilities; absent for releases up to 0.4.
+    /// The names of the features that the proxy supports. Absent if its version is 0.4 or older.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub capabilities: Option<Vec<String>>,
     /// The time when the proxy was started.
@@ -24,12 +25,14 @@ pub struct ProxyRow {
     pub services: u32,
     /// Open connections of clients.
     pub connections: u32,
-    /// Requests and connections a second, over the last seconds.
+    /// The number of requests and connections that the proxy handles per second, averaged over the
+    /// last few seconds.
     pub requests: f64,
     /// The proxy's ports.
     pub ports: Vec<ProxyPort>,
-    /// The jobs that the proxy can't reach or whose last change it has not seen, and the replicas
-    /// whose connections it no longer reuses, with the remedies.
+    /// The proxy's problems in words, each with its remedy. They name jobs that the proxy can't
+    /// reach, jobs whose last change it has not received, and replicas to which it no longer reuses
+    /// connections.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<String>,
 }
@@ -42,7 +45,8 @@ pub struct ProxyList {
     /// The names of the proxies that have stopped reporting without signing off.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost: Vec<String>,
-    /// The jobs of proxies from which this server has no report, with the remedies.
+    /// Warnings, each with its remedy, about jobs that run a proxy from which the answering server
+    /// has received no status report.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
@@ -52,34 +56,39 @@ pub struct ProxyList {
 pub struct ProxyPort {
     /// The port.
     pub port: u16,
-    /// The port's purpose: `http`, `https`, or a service as `PROJECT/JOB:PORT`.
+    /// The port's purpose: `http`, `https`, or `PROJECT/JOB:PORT` if the proxy forwards it to that
+    /// port of a service.
     pub what: String,
-    /// The reason why the port is not open; absent: it is.
+    /// The reason why the proxy could not open the port. Absent if the port is open.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
 }
 
-/// A certificate of services, or why there is none for a host name.
+/// A TLS certificate that proxies use for the host names of services. A host name that has no
+/// certificate also gets a row, which says why.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CertificateRow {
-    /// The certificate's host names; the first one names it.
+    /// The host names that the certificate covers. The first one also serves as the certificate's
+    /// name.
     pub hosts: Vec<String>,
-    /// The certificate's origin: `given` by an operator, or issued through `acme`.
+    /// Where the certificate comes from: `given` if an operator has supplied it, or `acme` if orch
+    /// orders it from a certificate authority through the ACME protocol.
     pub origin: String,
-    /// The state of the certificate, or of the order for a name that has none or whose renewal has
-    /// begun; `skipped` if none is ordered.
+    /// The state of the certificate. If the host name has no certificate yet, or its renewal has
+    /// begun, this is the state of the request for a new one (the ACME order). It is `skipped` if
+    /// orch requests no certificate for the name.
     #[serde(default)]
     pub state: CertificateState,
     /// The authority that has signed the certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issuer: Option<String>,
-    /// The time until which the certificate is valid; absent: there is none yet.
+    /// The time until which the certificate is valid. Absent if no certificate has been issued yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub valid_until: Option<Time>,
     /// The reason why the certificate authority has not issued the certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
-    /// The time of the next attempt.
+    /// The time when orch next tries to get the certificate from the certificate authority.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub again_at: Option<Time>,
     /// Warnings that need an operator, each with its remedy.
@@ -88,31 +97,36 @@ pub struct CertificateRow {
 }
 
 open_enum! {
-    /// The state of a certificate, or of the order for one.
+    /// The state of a TLS certificate, or of the request for one from an ACME certificate
+    /// authority. `valid`, `expired`: the certificate exists, and is valid or has expired.
+    /// `waiting`: the request is not finished. `failed`: the request has failed. `skipped`: orch
+    /// requests no certificate for this host name.
     CertificateState {
         Valid = "valid",
         Expired = "expired",
-        /// The order is not finished.
+        /// The certificate was requested from the ACME certificate authority, and is not issued
+        /// yet.
         Waiting = "waiting",
-        /// The order has failed.
+        /// The request for the certificate from the ACME certificate authority has failed.
         Failed = "failed",
         /// No certificate is ordered for this name.
         Skipped = "skipped",
     }
 }
 
-/// Which ACME orders to retry.
+/// Which failed requests for TLS certificates (ACME orders) to retry.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct RetryOrders {
-    /// A host name [default: all whose order has failed].
+    /// The host name for which to request a certificate again [default: all host names whose
+    /// request has failed].
     pub host: Option<String>,
 }
 
-/// The ACME orders that are retried.
+/// The requests for TLS certificates (ACME orders) that are being retried.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RetriedOrders {
-    /// The host names of the orders.
+    /// The host names for which a certificate is requested again.
     pub hosts: Vec<String>,
 }
