@@ -161,7 +161,7 @@ pub const PROXY_LOST_MS: u64 = 20_000;
 /// Milliseconds in which a proxy has to confirm a change of a job, before warnings name it.
 pub const PROXY_CONFIRM_MS: u64 = 7_000;
 
-// --- Notifications ---
+// --- webhooks of receivers ---
 
 /// The longest `Retry-After` of a webhook that is honoured, in milliseconds.
 pub const RETRY_AFTER_MS_MAX: u64 = 300_000;
