@@ -12,7 +12,10 @@ export interface components {
             /** @description Whether to revert to the last healthy version [default: true]. */
             revert?: boolean;
         };
-        /** @description A line of an access log, a notice, an error, or only the position of a followed stream. */
+        /**
+         * @description One message of a stream of access logs. It has a log line, a notice or an error. While the
+         *     stream is followed, a message may also have only the position that was reached in a proxy's log.
+         */
         AccessLogLine: {
             at?: components["schemas"]["Time"] | null;
             /** @description Why the result is incomplete, for example that a proxy did not answer. */
@@ -23,13 +26,14 @@ export interface components {
             note?: string | null;
             /**
              * Format: int64
-             * @description The position after this line in its proxy's log, for `?after=`.
+             * @description The position after this line in the proxy's log. Pass it in the parameter `after` to resume
+             *     reading from here.
              */
             offset?: number | null;
-            /** @description The proxy. */
+            /** @description The name of the proxy whose log the message is about. */
             proxy?: string;
         };
-        /** @description The result of an adoption. */
+        /** @description The result of a request to adopt running Mesos containers as the replicas of a new job. */
         AdoptReply: {
             /** @description Containers that were adopted, or would be with `dry_run`. */
             adopted: components["schemas"]["AdoptedTask"][];
@@ -45,28 +49,34 @@ export interface components {
              */
             version: number;
         };
-        /** @description A request to create a job that adopts running containers. */
+        /**
+         * @description A request to create a job that adopts containers which Mesos has started: they keep running, and
+         *     become the job's replicas.
+         */
         AdoptRequest: {
             /** @description Whether to only return what would be adopted, and change nothing. */
             dry_run?: boolean;
-            /** @description A job file in YAML with this one job. */
+            /** @description The text of a job file in YAML. It must describe exactly one job, the one to create. */
             file: string;
             /** @description The containers to adopt; at most as many as the job has replicas. */
             tasks: components["schemas"]["AdoptTask"][];
         };
         /** @description A Mesos task that runs as a container. */
         AdoptTask: {
-            /** @description The task's Mesos host: the name, address or host name of a node. */
+            /**
+             * @description The host on which Mesos runs the task. It must be a node of orch, given by its node name,
+             *     address or host name.
+             */
             host: string;
             /**
-             * @description The task's host ports, in the order of the job's ports; ports published by the container
-             *     take precedence.
+             * @description The host ports that Mesos gave the task, in the order in which the job file lists its ports.
+             *     Where the container itself publishes a port, that port is used instead.
              */
             ports?: number[];
             /** @description The task's ID, which the container has as the label `MESOS_TASK_ID`. */
             task_id: string;
         };
-        /** @description An adopted container. */
+        /** @description A running Mesos container that is kept as a replica of the new job. */
         AdoptedTask: {
             /** @description The container's ID. */
             container_id: string;
@@ -85,11 +95,19 @@ export interface components {
             task_id: string;
         };
         /**
-         * @description What a row of advice has found.
+         * @description What the advice has found. `too_large`, `too_small`: a task reserves much more, or less,
+         *     than it uses. `throttled`: its CPU limit often slows it down. `oom_killed`: it was killed at
+         *     its memory limit. `at_limit`: its memory is often close to the limit. `memory_growing`: its
+         *     memory will reach the limit. `idle`: a service does almost nothing. `quota_full`,
+         *     `cluster_full`: reservations will reach a project's quota or the cluster's capacity.
+         *     `too_little_history`: there are too few measurements for advice.
          * @enum {string}
          */
         AdviceKind: "too_large" | "too_small" | "throttled" | "oom_killed" | "at_limit" | "memory_growing" | "idle" | "quota_full" | "cluster_full" | "too_little_history";
-        /** @description Advice from past use. */
+        /**
+         * @description Advice on the CPU and memory that jobs should reserve, and on when quotas or the cluster will be
+         *     full. It is based on measured past usage.
+         */
         AdviceReport: {
             /** @description The findings, ordered by project and job. */
             advice: components["schemas"]["AdviceRow"][];
@@ -97,17 +115,24 @@ export interface components {
             changes: components["schemas"]["AdvisedChange"][];
             /** @description The unit of money. */
             currency: string;
-            /** @description The reasons why measurements are missing. No reservation is lowered then. */
+            /**
+             * @description The reasons why measurements are missing. While any are missing, the advice does not propose
+             *     to lower a reservation.
+             */
             gaps: string[];
             /**
              * Format: double
-             * @description The money that the changes save in 30 days; negative if they cost more; none without prices.
+             * @description The money that the advised changes would save in 30 days; negative if they would cost more.
+             *     Null if no prices are set in the cluster's variable `orch/prices`.
              */
             monthly_saving?: number | null;
             /** @description The result in one sentence. */
             summary: string;
         };
-        /** @description One finding. */
+        /**
+         * @description One finding of the advice on resources, for example that a task reserves more memory than it
+         *     uses.
+         */
         AdviceRow: {
             /**
              * Format: double
@@ -116,21 +141,26 @@ export interface components {
             current?: number | null;
             /**
              * Format: double
-             * @description The days of measurements that the finding rests on, without gaps.
+             * @description The number of days of measurements on which the finding is based. Times without measurements
+             *     are not counted.
              */
             days: number;
             /**
              * Format: double
-             * @description Days until the limit, quota or capacity is reached.
+             * @description The forecast number of days until the task's memory limit, the project's quota or the
+             *     cluster's capacity is reached.
              */
             days_left?: number | null;
             /**
              * Format: int64
-             * @description The number of measured windows in which a replica used more than the recommended
+             * @description The number of measured 5-minute intervals in which a replica used more than the recommended
              *     reservation.
              */
             exceeded?: number | null;
-            /** @description The job that the finding is about; none for a quota or the cluster. */
+            /**
+             * @description The job that the finding is about. Null if it is about a project's quota or the whole
+             *     cluster.
+             */
             job?: string | null;
             /** @description The kind of the finding. */
             kind: components["schemas"]["AdviceKind"];
@@ -138,23 +168,24 @@ export interface components {
             message: string;
             /**
              * Format: double
-             * @description Money saved in 30 days by all replicas; for an idle job, by stopping it.
+             * @description The money that following the advice would save in 30 days, over all replicas of the job. For
+             *     an idle job, this is what stopping the job would save.
              */
             monthly_saving?: number | null;
-            /** @description The project that the finding is about; none for the cluster. */
+            /** @description The project that the finding is about. Null if it is about the whole cluster. */
             project?: string | null;
             /**
              * Format: double
-             * @description The recommended reservation.
+             * @description The recommended reservation, in cores, bytes or GPUs.
              */
             recommended?: number | null;
             /** @description The resource that the finding is about: `cpu`, `memory` or `gpu`. */
             resource?: string | null;
-            /** @description The task that the finding is about; none unless it is about one task. */
+            /** @description The task that the finding is about. Null if it is not about a single task. */
             task?: string | null;
             /**
              * Format: int64
-             * @description The number of measured windows of 5 minutes.
+             * @description The number of 5-minute intervals for which usage was measured.
              */
             windows?: number | null;
         };
@@ -164,16 +195,19 @@ export interface components {
             job: string;
             /** @description The owning project. */
             project: string;
-            /** @description The body for `PUT /v1/jobs/{name}/resources`. */
+            /** @description The request body to send to `PUT /v1/jobs/{name}/resources` to apply the change. */
             request: components["schemas"]["ResizeRequest"];
         };
-        /** @description An alert. */
+        /**
+         * @description An alert, raised by one of orch's built-in rules or by a rule in a Prometheus rule file. The
+         *     test of a rule file, which evaluates its rules against past metrics, returns such rows too.
+         */
         AlertRow: {
             /** @description The time since which the alert's condition holds. */
             active_since: components["schemas"]["Time"];
             /**
-             * @description The alert's annotations, as of its last change of state. Built-in rules say what to do in
-             *     `action` and `command`.
+             * @description The alert's annotations, as of its last change of state. For a built-in rule, the
+             *     annotations `action` and `command` say what to do about the alert.
              */
             annotations: {
                 [key: string]: string;
@@ -189,26 +223,35 @@ export interface components {
             };
             /** @description The name of the alert's rule. */
             name: string;
-            /** @description The project that sees the alert; null: it concerns the cluster. */
+            /** @description The project to which the alert belongs. Null if the alert concerns the cluster as a whole. */
             project?: string | null;
             resolved_at?: components["schemas"]["Time"] | null;
-            /** @description The label `severity`. */
+            /** @description The value of the alert's label `severity`, for example `warning`. */
             severity: string;
             /**
              * Format: int64
-             * @description The silence that holds back the alert's notifications.
+             * @description The ID of the silence that mutes the alert's notifications, if there is one.
              */
             silence?: number | null;
-            /** @description The alert's state; `resolved` occurs only in a test. */
+            /**
+             * @description The alert's state. `resolved` occurs only in the result of testing a rule file against past
+             *     metrics.
+             */
             state: components["schemas"]["AlertState"];
-            /** @description The annotation `summary`, `description` or `message`, or else the alert's labels. */
+            /**
+             * @description A short text about the alert: the first of its annotations `summary`, `description` and
+             *     `message` that exists. If it has none of them, its labels as text.
+             */
             summary: string;
             /** @description The reason why the alert's notifications are held back; empty if they are not. */
             suppressed: string;
-            /** @description The value at the alert's last change of state; empty for a built-in rule. */
+            /**
+             * @description The value of the rule's PromQL expression at the alert's last change of state. Empty for a
+             *     built-in rule.
+             */
             value: string;
         };
-        /** @description A built-in rule, or one of a file. */
+        /** @description A rule that is built into orch, or an alerting or recording rule from a Prometheus rule file. */
         AlertRuleRow: {
             /**
              * Format: int64
@@ -219,7 +262,7 @@ export interface components {
             expr: string;
             /** @description The rule's file; empty for a built-in rule. */
             file: string;
-            /** @description How long the condition must hold, for example `5m`. */
+            /** @description How long the rule's condition must hold before its alert fires, for example `5m`. */
             for: string;
             /** @description The rule's group; empty for a built-in rule. */
             group: string;
@@ -231,7 +274,10 @@ export interface components {
             };
             /** @description The reason why the rule fails; empty if it does not. */
             last_error: string;
-            /** @description The name of the rule's alerts, or of the series that it records. */
+            /**
+             * @description The name of the alerts that the rule raises. For a recording rule, the name of the metric
+             *     series that it records.
+             */
             name: string;
             /** @description The project of the rule's file; null for the cluster's rules and built-in ones. */
             project?: string | null;
@@ -241,22 +287,35 @@ export interface components {
             type: string;
         };
         /**
-         * @description The state of an alert rule or a recording rule.
+         * @description The state of a rule. `inactive`: it has no alerts. `pending`: it has alerts, but none fires
+         *     yet. `firing`: one of its alerts fires. `recording`: it is a recording rule, which raises no
+         *     alerts. `disabled`: it is a built-in rule that is switched off.
          * @enum {string}
          */
         AlertRuleState: "inactive" | "pending" | "firing" | "recording" | "disabled";
         /**
-         * @description The state of an alert.
+         * @description The state of an alert. `pending`: its condition holds, but not yet for long enough to fire.
+         *     `firing`: the condition has held for long enough. `resolved`: it has ended; this is reported
+         *     only when a rule file is tested against past metrics.
          * @enum {string}
          */
         AlertState: "pending" | "firing" | "resolved";
-        /** @description An allocation, or an unplaced replica (without ID and node). */
+        /**
+         * @description An allocation: one placement of a job's replica on a node. A replica that has no node yet also
+         *     gets a row, without an ID and a node.
+         */
         AllocationRow: {
             /** @description The node's address, at which the allocation's ports are published. */
             address?: string | null;
-            /** @description The ID that the container had in Mesos, if it was adopted. */
+            /**
+             * @description The Mesos task ID of the container, if Mesos started it and orch adopted it while it was
+             *     running.
+             */
             adopted_task_id?: string | null;
-            /** @description The latest check results; empty before the first ones, and without checks. */
+            /**
+             * @description The latest results of the allocation's health and readiness checks. Empty if the job has no
+             *     checks, or if they have no results yet.
+             */
             checks?: components["schemas"]["CheckRow"][];
             /** @description The container ID of the allocation's first task, or `pid:N` for a process. */
             container_id?: string | null;
@@ -279,19 +338,28 @@ export interface components {
             /** @description The allocation's current activity or error, or why it is not placed; may be empty. */
             message: string;
             /**
-             * @description The reason why the allocation moves to another node once its replacement is ready; absent if
-             *     it does not.
+             * @description The reason why the replica is being moved to another node. This allocation runs until its
+             *     replacement there is ready. Absent if the replica is not being moved.
              */
             moving?: string | null;
-            /** @description The allocation's own address on cluster networks. */
+            /**
+             * @description The allocation's own IP address on cluster networks, which are overlay networks across
+             *     nodes.
+             */
             network_address?: string | null;
             /** @description The node; absent if the replica is not placed. */
             node?: string | null;
-            /** @description The addresses of ports that are reached at another one than the node's, by name. */
+            /**
+             * @description For each port that is reached at an address other than the node's, that address, by port
+             *     name.
+             */
             port_addresses?: {
                 [key: string]: string;
             };
-            /** @description The host port of each named port; the container's, if it is only on cluster networks. */
+            /**
+             * @description The host port of each port that the job file names, by port name. If the allocation is only
+             *     on cluster networks (overlay networks across nodes), these are the ports in the container.
+             */
             ports: {
                 [key: string]: number;
             };
@@ -299,12 +367,13 @@ export interface components {
             project: string;
             /** @description Whether the allocation receives traffic. */
             ready?: boolean;
-            /** @description A stable code for `message`, if it has one. */
+            /** @description A stable, machine-readable code for the text in `message`, if there is one. */
             reason_code?: string | null;
             /**
              * Format: int32
-             * @description Restarts and reschedules of the allocation's replica in this version; absent if the same as
-             *     `restarts`, and once the allocation has ended.
+             * @description How often the replica was restarted or rescheduled in this version of the job, counted over
+             *     this allocation and its earlier ones. Absent if that equals `restarts`, which counts only
+             *     this allocation, or if the allocation has ended.
              */
             replica_restarts?: number | null;
             /**
@@ -322,7 +391,11 @@ export interface components {
             version: number;
         };
         /**
-         * @description The state of an allocation.
+         * @description The state of an allocation. `pending`: its node has not reported on it yet, or it has no
+         *     node. `starting`: its tasks are being started, or wait for a restart. `running`: all its
+         *     tasks run. `stopping`, `stopped`: it was asked to stop, and is still running or has ended.
+         *     `complete`: all tasks of a batch job's replica exited with code 0. `failed`: its restart
+         *     attempts are used up. `lost`: its node is lost.
          * @enum {string}
          */
         AllocationState: "pending" | "starting" | "running" | "stopping" | "stopped" | "complete" | "failed" | "lost";
@@ -335,7 +408,7 @@ export interface components {
              * @description The number of consecutive failed allocations of the same replica before this one.
              */
             failures: number;
-            /** @description The numbers of the allocation's GPUs. */
+            /** @description The device numbers of the node's GPUs that are assigned to the allocation. */
             gpus: number[];
             /** @description The time of the last change of the allocation's health. */
             health_since: components["schemas"]["Time"];
@@ -401,12 +474,18 @@ export interface components {
         };
         /** @description Cores, bytes or a count: a number, or a text as in job files, for example `8Gi`. */
         Amount: number | string;
-        /** @description The anomalies that are kept. */
+        /**
+         * @description The anomalies that the cluster still stores. An anomaly is a period in which a metric of a
+         *     service was outside its expected range.
+         */
         AnomalyList: {
             /** @description The anomalies, newest first. */
             items: components["schemas"]["AnomalyRow"][];
         };
-        /** @description A time in which a measurement of a service was outside its expected range. */
+        /**
+         * @description An anomaly: a period in which a metric of a service was outside its expected range. That range
+         *     comes from the service's own past, or, for one replica, from the service's other replicas.
+         */
         AnomalyRow: {
             ended_at?: components["schemas"]["Time"] | null;
             /**
@@ -419,7 +498,7 @@ export interface components {
              * @description The lowest value that was expected when the anomaly was detected.
              */
             expected_low: number;
-            /** @description Whether value and range are averages over an hour. */
+            /** @description Whether the measured `value` and the expected range are averages over an hour. */
             hourly_average: boolean;
             /** @description The job's name in its project. */
             job: string;
@@ -427,7 +506,8 @@ export interface components {
             project: string;
             /**
              * Format: int32
-             * @description The replica that differs from its siblings; absent if the service differs from its past.
+             * @description The number of the replica whose metric differs from that of the other replicas. Absent if
+             *     the service as a whole differs from its own past.
              */
             replica?: number | null;
             /**
@@ -450,22 +530,25 @@ export interface components {
         };
         /** @description A caller without a token. */
         AnonymousCaller: {
-            /** @description The time of the caller's last recorded request; one is recorded every ten minutes. */
+            /**
+             * @description The time of the caller's last recorded request. Only one request of a caller is recorded
+             *     every ten minutes.
+             */
             at: components["schemas"]["Time"];
             /** @description The caller's IP address. */
             from: string;
             /** @description The method and path of the caller's last recorded request. */
             request: string;
-            /** @description The role that the caller had; absent: it was refused. */
+            /** @description The role with which the caller's request was served. Absent if the request was refused. */
             role?: string | null;
         };
-        /** @description A request to answer a gate of a run. */
+        /** @description A request to answer a gate: a step in a workflow's run that waits for an approval or a signal. */
         AnswerRequest: {
-            /** @description The values that the gate requires. */
+            /** @description The values that the waiting step asks for, by name. */
             answers?: Record<string, never>;
-            /** @description The step. */
+            /** @description The name of the step that waits for the answer. */
             step: string;
-            /** @description Whether the run may continue. */
+            /** @description True approves, so that the run continues; false rejects. */
             yes: boolean;
         };
         /**
@@ -473,7 +556,7 @@ export interface components {
          * @enum {string}
          */
         AnswerType: "string" | "number" | "boolean" | "json";
-        /** @description A file that a step has kept. */
+        /** @description A file that a step of a workflow has stored as an artifact. */
         ArtifactFile: {
             /** @description The target of a symbolic link. */
             link_target?: string | null;
@@ -485,11 +568,16 @@ export interface components {
              */
             size: number;
         };
-        /** @description The artifacts of a step, or of one cell of its matrix. */
+        /**
+         * @description The artifacts of one step of a workflow's run: the files that the step has stored. A step with a
+         *     `matrix` runs once for each combination of values, called a cell, and each cell has its own set
+         *     of artifacts.
+         */
         ArtifactSet: {
             /**
              * Format: int32
-             * @description The cell, from 0; absent without a matrix.
+             * @description The number of the cell (one combination of the step's `matrix` values), from 0. Absent if
+             *     the step has no matrix.
              */
             cell?: number | null;
             /** @description The reason why the files can't be listed: they are lost, or their servers are unreachable. */
@@ -498,7 +586,10 @@ export interface components {
             files: components["schemas"]["ArtifactFile"][];
             /** @description The step. */
             step: string;
-            /** @description Whether there are more files than are listed; the archive has all. */
+            /**
+             * @description Whether there are more files than `files` lists. A download of the artifacts as a tar
+             *     archive has all of them.
+             */
             truncated: boolean;
         };
         /** @description Something that needs attention. */
@@ -512,7 +603,10 @@ export interface components {
             project?: string | null;
             /** @description The problem and its cause. */
             sentence: string;
-            /** @description The urgency: `failing`, `waiting` (for a decision) or `notice`. */
+            /**
+             * @description How urgent the problem is: `failing` (something fails), `waiting` (something waits for an
+             *     operator's decision) or `notice` (for information).
+             */
             urgency: string;
         };
         /**
@@ -520,7 +614,10 @@ export interface components {
          * @enum {string}
          */
         AttentionKind: "job" | "run" | "node" | "server" | "zookeeper";
-        /** @description A row of a server's audit log. */
+        /**
+         * @description A row of a server's audit log. Most rows record a request: its caller, what it asked for, and
+         *     its outcome. Each row has a hash that chains it to the previous row.
+         */
         AuditRow: {
             /** @description When the request was answered. */
             at: components["schemas"]["Time"];
@@ -528,69 +625,83 @@ export interface components {
             code?: string | null;
             /**
              * Format: int64
-             * @description The number of refused requests or lost rows that this row stands for; absent: one.
+             * @description If this row summarizes several refused requests or lost rows, their number. Absent if the
+             *     row stands for only one.
              */
             count?: number | null;
             /**
-             * @description What the request changed, or tried to: for example `role`, `subject` and `project` of a
-             *     binding. Never the value of a secret or variable.
+             * @description What the request changed or tried to change, as named values: for example the `role`,
+             *     `subject` and `project` of a role binding. This never includes the value of a secret or
+             *     variable.
              */
             details?: {
                 [key: string]: unknown;
             };
             /** @description The address that the request came from. */
             from?: string | null;
-            /** @description The SHA-256 digest of the previous row's hash and of this row up to this field. */
+            /**
+             * @description The SHA-256 digest that chains the rows, so that changes to the log can be detected. It
+             *     covers the previous row's hash, and this row's text up to this field.
+             */
             hash?: string;
             /**
              * Format: int64
-             * @description The index that identifies the change: for a variable that of this write, for a member that
-             *     of its admission, otherwise that of the last log entry that the request wrote.
+             * @description The index that identifies the change. For a write of a variable, it is the index of that
+             *     write. For a server, agent or proxy that joins, it is the index of its admission. Otherwise
+             *     it is the index of the last Raft log entry that the request wrote.
              */
             index?: number | null;
             /** @description The jobs that the request changed, with their new versions. */
             jobs?: components["schemas"]["AuditedJob"][];
             /**
              * Format: int64
-             * @description The number of files that the server keeps; only at the beginning of a file.
+             * @description The number of audit log files that the server keeps. Present only in the row that begins a
+             *     file.
              */
             keeps?: number | null;
             /**
-             * @description The kind of the row. `request` is of the REST API, and `call` of a member over gRPC. The
-             *     others are about the log itself: `file` at the beginning of each file, `torn` after a row
-             *     that was being written when the server was killed, `lost` after rows that could not be
-             *     written or were cut off, `altered` after another program has moved, removed or changed a
-             *     file.
+             * @description The kind of the row. `request` records a request to the REST API, and `call` a gRPC call by
+             *     a server, agent or proxy. The others are about the log itself: `file` begins each log file,
+             *     `torn` follows a row that was being written when the server was killed, `lost` follows rows
+             *     that could not be written or were cut off, and `altered` reports that another program has
+             *     moved, removed or changed a log file.
              */
             kind: components["schemas"]["AuditRowKind"];
             /** @description The reason why the request was refused. */
             message?: string | null;
             /**
              * Format: int64
-             * @description The row's number: from 1 without gaps, on each server.
+             * @description The row's number. Each server numbers its own rows, from 1 and without gaps.
              */
             number?: number;
-            /** @description The hash of the last row of the previous file; only at the beginning of a file. */
+            /**
+             * @description The hash of the last row of the previous log file. Present only in the row that begins a
+             *     file.
+             */
             previous?: string | null;
             /** @description The server that wrote the row. */
             server: string;
             /**
              * Format: int32
-             * @description The HTTP status; of a gRPC call the one with the same meaning. Absent if the client closed the
-             *     connection before the answer.
+             * @description The HTTP status of the response. For a gRPC call, the HTTP status that corresponds to its
+             *     gRPC status. Absent if the client closed the connection before the response.
              */
             status?: number | null;
             until?: components["schemas"]["Time"] | null;
             /** @description Method and path with its query, or the gRPC method. Values that could be secret are left out. */
             what?: string;
             /**
-             * @description The name of the API token, `everybody`, or the member, for example `agent n1`; absent if no
-             *     valid token or certificate was shown.
+             * @description The caller: the name of its API token, `everybody` for a request without a token, or a
+             *     server, agent or proxy, for example `agent n1`. Absent if no valid token or certificate was
+             *     shown.
              */
             who?: string | null;
         };
         /**
-         * @description What a row of the audit log records.
+         * @description What a row of the audit log records. `request`: an API request. `call`: a gRPC call by a
+         *     server, agent or proxy. `file`: the beginning of a log file. `torn`: the previous row was
+         *     being written when the server was killed. `lost`: rows could not be written, or were cut
+         *     off. `altered`: another program has moved, removed or changed a log file.
          * @enum {string}
          */
         AuditRowKind: "request" | "call" | "file" | "torn" | "lost" | "altered";
@@ -618,16 +729,23 @@ export interface components {
             signs: boolean;
             trusted_until?: components["schemas"]["Time"] | null;
         };
-        /** @description The last decision about an autoscaled service. */
+        /** @description The autoscaler's last decision about the number of replicas of a service. */
         AutoscaleStatus: {
             /**
-             * @description The cause of the decision: `submitted`, `load`, `minimum`, `schedule`, `forecast`, `idle`,
-             *     `requested`, `pinned`, `unpinned` or `stabilizing`.
+             * @description What has set the number of replicas: `submitted` (the job's submission), `load` (measured
+             *     load), `minimum` (the service's minimum), `schedule` (its scaling schedule), `forecast`
+             *     (predicted load), `idle` (it had no requests), `requested` (it had requests), `pinned` (a
+             *     number was fixed by hand), `unpinned` (that has ended) or `stabilizing` (the autoscaler is
+             *     waiting before it scales down).
              */
             cause: string;
             /** @description The time when the decision was made. */
             decided_at: components["schemas"]["Time"];
-            /** @description The limit that holds scaling back: `max`, `quota`, `unplaced` or `no_measurements`. */
+            /**
+             * @description What keeps the service from the number of replicas that it needs: `max` (its maximum),
+             *     `quota` (its project's quota), `unplaced` (replicas find no node) or `no_measurements` (it
+             *     is not scaled down while metrics are missing).
+             */
             held_back_by?: string | null;
             /**
              * Format: int32
@@ -640,22 +758,31 @@ export interface components {
              */
             min: number;
             pinned_until?: components["schemas"]["Time"] | null;
-            /** @description The decision as a sentence: the number of replicas, why, and what holds it back. */
+            /**
+             * @description The decision as a sentence: the number of replicas, the reason for that number, and any
+             *     limit that prevents further scaling.
+             */
             sentence: string;
         };
         /**
-         * @description The state of a backfill.
+         * @description The state of a backfill, which runs a workflow for the past times of its schedule.
          * @enum {string}
          */
         BackfillState: "running" | "succeeded" | "failed" | "cancelled";
-        /** @description The progress of a backfill. */
+        /**
+         * @description The progress of a backfill, which runs a scheduled workflow once for each time that its schedule
+         *     has in a past period.
+         */
         BackfillStatus: {
             /**
              * Format: int32
-             * @description The number of times whose run has failed or was cancelled.
+             * @description The number of scheduled times for which the workflow's run has failed or was cancelled.
              */
             failed: number;
-            /** @description The first 100 times whose run has failed or was cancelled. */
+            /**
+             * @description The scheduled times for which the workflow's run has failed or was cancelled. Only the first
+             *     100 are listed.
+             */
             failed_times: string[];
             /** @description The backfill's state and progress as a sentence. */
             message: string;
@@ -668,30 +795,37 @@ export interface components {
             state: components["schemas"]["BackfillState"];
             /**
              * Format: int32
-             * @description The number of times whose run has succeeded.
+             * @description The number of scheduled times for which the workflow's run has succeeded.
              */
             succeeded: number;
             /**
              * Format: int32
-             * @description The number of scheduled times that the backfill covers.
+             * @description The number of scheduled times in the backfill's period. The workflow runs once for each.
              */
             total: number;
         };
-        /** @description A volume that was read while it was in use, and whose snapshot may be torn. */
+        /**
+         * @description A volume that a backup read without pausing its job. Its snapshot may be inconsistent, because
+         *     files may have changed while they were read.
+         */
         BackupChangedRow: {
             /**
              * Format: int64
-             * @description The number of files that changed, appeared or vanished; null if the agent can't check that.
+             * @description The number of files that changed, appeared or vanished while the volume was read. Null if
+             *     the node's agent is too old to check that.
              */
             count?: number | null;
             /** @description The volume's node. */
             node: string;
-            /** @description The first of their paths. */
+            /** @description The paths of the files that changed, appeared or vanished. Only the first ones are listed. */
             paths: string[];
-            /** @description The volume's name in the engine. */
+            /** @description The volume's name in the container engine, such as Docker. */
             volume: string;
         };
-        /** @description A volume that has lost most of its data. Its last full snapshot does not expire. */
+        /**
+         * @description A volume in which a backup has found much less data than before, which suggests a loss of data.
+         *     The last snapshot that has all the data does not expire, so that it can be restored.
+         */
         BackupLossRow: {
             /**
              * Format: int64
@@ -700,16 +834,16 @@ export interface components {
             bytes_after: number;
             /**
              * Format: int64
-             * @description The volume's size in that snapshot, in bytes.
+             * @description The volume's size in the last snapshot that has all of its data, in bytes.
              */
             bytes_before: number;
             /** @description The node that last saved the volume. */
             node: string;
-            /** @description The ID of the volume's last full snapshot. */
+            /** @description The ID of the last snapshot that has all of the volume's data, from before the loss. */
             snapshot: string;
-            /** @description The time of that snapshot. */
+            /** @description The time of the last snapshot that has all of the volume's data. */
             snapshot_at: components["schemas"]["Time"];
-            /** @description The volume's name in the engine. */
+            /** @description The volume's name in the container engine, such as Docker. */
             volume: string;
         };
         /** @description The expired snapshots that a run has removed. */
@@ -719,40 +853,56 @@ export interface components {
              * @description The number of snapshots.
              */
             count: number;
-            /** @description The time of the newest one. */
+            /** @description The time when the newest of the removed snapshots was taken. */
             newest_at: components["schemas"]["Time"];
-            /** @description The time of the oldest one. */
+            /** @description The time when the oldest of the removed snapshots was taken. */
             oldest_at: components["schemas"]["Time"];
         };
         /** @description A restore from a backup that has begun. */
         BackupRestoreStarted: components["schemas"]["OperationRow"] & {
             /** @description The snapshot that the volume's contents come from. */
             snapshot: components["schemas"]["BackupSnapshotRow"];
-            /** @description The volume, as it is if the restore succeeds. */
+            /** @description A description of the volume as it will be if the restore succeeds. */
             volume: components["schemas"]["VolumeRestored"];
         };
         /** @description The outcome of restoring a volume from a backup. */
         BackupRestored: {
             /** @description The snapshot that the volume's contents come from. */
             snapshot: components["schemas"]["BackupSnapshotRow"];
-            /** @description The first of the paths that could not be read from a damaged snapshot. */
+            /**
+             * @description The paths that could not be restored because the snapshot is damaged. If there are many,
+             *     only the first ones are listed.
+             */
             unread?: string[];
             /**
              * Format: int64
-             * @description The number of all those paths; absent if the volume is whole.
+             * @description The total number of paths that could not be restored because the snapshot is damaged. Absent
+             *     if the volume was restored completely.
              */
             unread_count?: number | null;
             /** @description The volume. */
             volume: components["schemas"]["VolumeRestored"];
         };
-        /** @description A backup. */
+        /**
+         * @description A backup: a schedule that saves volumes, or the cluster's state, as snapshots in a restic
+         *     repository. Each execution is called a run.
+         */
         BackupRow: {
-            /** @description The caller that has last put the backup with its password; none if that is not known. */
+            /**
+             * @description The backup's author: the last caller that created or replaced the backup and gave the
+             *     repository's password. Not set if that caller is unknown.
+             */
             author?: string | null;
-            /** @description The warnings about other clusters and held snapshots; each is in `warnings` too. */
+            /**
+             * @description The warnings that another cluster writes to the same repository, or that old snapshots are
+             *     kept until an operator accepts their expiry. Each is in `warnings` too.
+             */
             expiry_warnings?: string[];
             last_success_at?: components["schemas"]["Time"] | null;
-            /** @description The volumes that have lost most of their data; each is in `warnings` too. */
+            /**
+             * @description The volumes in which a run has found much less data than in earlier snapshots, which
+             *     suggests a loss of data. Each also has a message in `warnings`.
+             */
             losses?: components["schemas"]["BackupLossRow"][];
             /** @description The backup's current problem; may be empty. */
             message: string;
@@ -771,19 +921,26 @@ export interface components {
             settings: components["schemas"]["BackupSettings"];
             /** @description The backup's state; `pending` before its first run. */
             status: components["schemas"]["BackupState"];
-            /** @description The copies of volumes that the backup saves, the one with the oldest backup first. */
+            /**
+             * @description The volumes that the backup saves, with one row for each node that has data of a volume. The
+             *     row that was last saved longest ago comes first.
+             */
             volumes: components["schemas"]["BackupVolumeRow"][];
             /** @description Warnings about what the backup does not protect. */
             warnings: string[];
         };
-        /** @description A run of a backup. */
+        /** @description A run of a backup: one execution, which saves volumes or the cluster's state as snapshots. */
         BackupRunRow: {
             /**
              * Format: int64
              * @description The size of the saved data, in bytes.
              */
             bytes: number;
-            /** @description The first of the live volumes whose snapshots may be torn. */
+            /**
+             * @description The volumes that were read without pausing their jobs, and whose snapshots may be
+             *     inconsistent because files changed meanwhile. If there are many, only the first ones are
+             *     listed.
+             */
             changed?: components["schemas"]["BackupChangedRow"][];
             ended_at?: components["schemas"]["Time"] | null;
             /** @description The run's first errors. */
@@ -795,13 +952,14 @@ export interface components {
             id: number;
             /**
              * Format: int64
-             * @description The longest pause of a job, in milliseconds.
+             * @description The longest time for which the run paused a job to copy its volumes, in milliseconds.
              */
             pause_ms: number;
             removed?: components["schemas"]["BackupRemovedRow"] | null;
             /**
              * Format: int64
-             * @description The number of copies of volumes that the run has saved, or 1 for the cluster.
+             * @description The number of volumes that the run has saved; a volume counts once for each node on which it
+             *     was saved. For a backup of the cluster's state, this is 1.
              */
             saved: number;
             /** @description The time when the run started. */
@@ -810,10 +968,14 @@ export interface components {
             status: components["schemas"]["BackupRunState"];
             /**
              * Format: int64
-             * @description The bytes that the run has written to the target for the saved data.
+             * @description The number of bytes that the run has written to the repository. Backups are incremental, so
+             *     this can be much less than the size of the saved data.
              */
             uploaded_bytes: number;
-            /** @description A warning about a loss of data, or about what the run has left for a later one. */
+            /**
+             * @description A warning that a volume seems to have lost data, or that the run has left work for a later
+             *     run.
+             */
             warning?: string | null;
         };
         /**
@@ -821,7 +983,11 @@ export interface components {
          * @enum {string}
          */
         BackupRunState: "running" | "succeeded" | "failed";
-        /** @description The settings of a backup. Those that are left out get their defaults. */
+        /**
+         * @description The settings of a backup: a schedule that saves volumes, or the cluster's state, as snapshots in
+         *     a restic repository. Each execution is called a run. Settings that are left out get their
+         *     defaults.
+         */
         BackupSettings: {
             /**
              * @description Whether to save the volumes of all projects.
@@ -829,19 +995,21 @@ export interface components {
              */
             all_projects: boolean;
             /**
-             * @description A shell command for each job, which runs first in each of the job's replicas.
+             * @description Shell commands by job name, for example to dump a database. Each command runs in every
+             *     replica of its job before the job's volumes are saved.
              * @default {}
              */
             before: {
                 [key: string]: string;
             };
             /**
-             * @description The longest duration of a job's command in `before` [default: `timeout`].
+             * @description How long each shell command in `before` may run [default: the `timeout` of the whole run].
              * @default null
              */
             before_timeout: string | null;
             /**
-             * @description Whether to save the cluster's state and keyring, and no volumes.
+             * @description Whether the backup saves the cluster's state and its keyring (the keys that encrypt secrets)
+             *     instead of volumes.
              * @default false
              */
             cluster: boolean;
@@ -856,7 +1024,7 @@ export interface components {
              */
             every: string | null;
             /**
-             * @description The volumes that are left out.
+             * @description The names of the volumes that the backup does not save.
              * @default []
              */
             exclude_volumes: string[];
@@ -867,46 +1035,53 @@ export interface components {
             keep: string | null;
             /**
              * Format: int32
-             * @description How many of the last snapshots are kept at any age [default: 3].
+             * @description How many of the newest snapshots of each volume are kept, however old they are [default: 3].
              * @default null
              */
             keep_last: number | null;
             /**
              * Format: int32
-             * @description For how many months with snapshots the last one of each is kept; needs format 5.
+             * @description Keep the last snapshot of each month, for this many of the latest months that have a
+             *     snapshot. Needs log format 5, which a cluster uses once all its servers support it.
              * @default null
              */
             keep_monthly: number | null;
             /**
              * Format: int32
-             * @description For how many weeks with snapshots the last one of each is kept; needs format 5.
+             * @description Keep the last snapshot of each week, for this many of the latest weeks that have a snapshot.
+             *     Needs log format 5, which a cluster uses once all its servers support it.
              * @default null
              */
             keep_weekly: number | null;
             /**
              * Format: int32
-             * @description For how many years with snapshots the last one of each is kept; needs format 5.
+             * @description Keep the last snapshot of each year, for this many of the latest years that have a snapshot.
+             *     Needs log format 5, which a cluster uses once all its servers support it.
              * @default null
              */
             keep_yearly: number | null;
             /**
-             * @description Whether to read volumes while they are in use, without a local copy or a pause.
+             * @description Whether to read all volumes directly while their jobs keep running. Otherwise each volume is
+             *     first copied on its node, and its job is paused briefly so that the copy is consistent.
              * @default false
              */
             live: boolean;
             /**
-             * @description The volumes that are read in that way, each into a snapshot of its own. With
-             *     `all_projects`, a name can be `PROJECT/NAME`.
+             * @description The volumes to read directly while their jobs keep running, without a pause. Each gets a
+             *     snapshot of its own. If the backup saves the volumes of all projects, a name can be
+             *     `PROJECT/NAME`.
              * @default []
              */
             live_volumes: string[];
             /**
-             * @description The longest pause of a job [default: 30s].
+             * @description How long a job may be paused while its volumes are copied. After that, the job resumes and
+             *     the run fails [default: 30s].
              * @default null
              */
             max_pause: string | null;
             /**
-             * @description S3's region [default: the one in a host name of Amazon, or us-east-1].
+             * @description The region of the S3 bucket [default: the region in the host name if that is one of
+             *     Amazon's, otherwise us-east-1].
              * @default null
              */
             region: string | null;
@@ -916,12 +1091,14 @@ export interface components {
              */
             timeout: string | null;
             /**
-             * @description The repository: `s3:https://HOST/BUCKET/PATH`, or `NODE:/DIRECTORY`.
+             * @description The location of the restic repository that stores the snapshots:
+             *     `s3:https://HOST/BUCKET/PATH`, or `NODE:/DIRECTORY` for a directory on a node.
              * @default
              */
             to: string;
             /**
-             * @description The volumes to save [default: all that are not disposable].
+             * @description The names of the volumes to save [default: all named volumes except disposable ones, such as
+             *     caches that job files mark with `disposable: true`, and those of system jobs].
              * @default []
              */
             volumes: string[];
@@ -931,28 +1108,43 @@ export interface components {
              */
             zone: string | null;
         };
-        /** @description A snapshot of restic's: the cluster, or volumes of one node at one moment. */
+        /**
+         * @description A snapshot in a backup's restic repository. It has either the cluster's state, or volumes of one
+         *     node as they were at one moment.
+         */
         BackupSnapshotRow: {
-            /** @description The snapshot's time: it has all that was written before then. */
+            /** @description The time of the snapshot. The snapshot has all data that was written before this time. */
             at: components["schemas"]["Time"];
             /**
              * Format: int64
              * @description The size of the snapshot's contents, in bytes.
              */
             bytes: number;
-            /** @description The ID of the cluster that has made the snapshot; absent if an agent before 0.5.0 has. */
+            /**
+             * @description The ID of the cluster that made the snapshot. Absent if the snapshot was made by an agent
+             *     older than version 0.5.0, which does not record the ID.
+             */
             cluster_id?: string | null;
-            /** @description The names of the snapshot's volumes, or `cluster`. */
+            /** @description The names of the volumes in the snapshot, or `cluster` if it has the cluster's state. */
             contents: string[];
-            /** @description Whether the snapshot is of a copy that was reset or removed, or of another cluster. */
+            /**
+             * @description Whether the snapshot is of data that this cluster does not currently have: the volume's data
+             *     on that node has been reset or removed since, or the snapshot comes from another cluster.
+             */
             earlier: boolean;
             /** @description The node or server that the snapshot comes from. */
             host: string;
             /** @description The first digits of the snapshot's ID, as restic shows them. */
             id: string;
-            /** @description Whether files changed while a live run read them. Agents before 0.5.0 don't record that. */
+            /**
+             * @description Whether the snapshot may be inconsistent, because its job was not paused and files changed
+             *     while they were read. Agents older than 0.5.0 don't record that.
+             */
             may_be_torn?: boolean;
-            /** @description In a backup's list, whether that is this cluster. */
+            /**
+             * @description Whether the snapshot was made by the cluster that answers this request. Set only in the list
+             *     of a backup's snapshots.
+             */
             own?: boolean;
         };
         /** @description The snapshots in a backup's repository. */
@@ -966,39 +1158,50 @@ export interface components {
             items: components["schemas"]["BackupSnapshotRow"][];
         };
         /**
-         * @description The state of a backup.
+         * @description The state of a scheduled backup. `pending`: it has not run yet. `running`: a run is in
+         *     progress. `succeeded`, `failed`: the outcome of its last run. `late`: a run is overdue.
+         *     `paused`: it waits for a run to be started by hand, so that you can restore from its
+         *     repository first. `suspended`: no run starts, because the caller that set up the backup has
+         *     lost its token or a required permission.
          * @enum {string}
          */
         BackupState: "pending" | "running" | "paused" | "suspended" | "failed" | "late" | "succeeded";
-        /** @description The copy of a volume that a backup saves. */
+        /**
+         * @description A volume that a backup saves. A named volume can have separate data on several nodes; its data
+         *     on one node is called a copy, and each copy has its own row.
+         */
         BackupVolumeRow: {
             last_backup_at?: components["schemas"]["Time"] | null;
-            /** @description The volume's name in the engine. */
+            /** @description The volume's name in the container engine, such as Docker. */
             name: string;
-            /** @description The copy's node. */
+            /** @description The node that has this copy of the volume. */
             node: string;
-            /** @description The backup that last saved the copy, if it is not this one. */
+            /**
+             * @description The name of the backup that last saved this copy of the volume, if that was another backup
+             *     than the one whose status lists this row.
+             */
             saved_by?: string | null;
             /** @description The copy's state, as in the list of volumes. */
             status: components["schemas"]["VolumeCopyState"];
         };
-        /** @description The outcome of a write. */
+        /** @description The result of a request that changes a backup or starts a run of it. */
         BackupWritten: {
             /**
              * Format: int64
-             * @description After a `PUT`, the number of snapshots that a run would expire now, and that stay until
-             *     `accept_expiry`; absent if it is not known.
+             * @description After a `PUT` of the backup, the number of existing snapshots that its new retention
+             *     settings would remove. They are kept until you start a run with `accept_expiry`. Absent if
+             *     the number is not known.
              */
             held_snapshots?: number | null;
             /**
              * Format: int64
-             * @description The ID of the run that has begun.
+             * @description The ID of the backup's run that the request has started, if it has started one.
              */
             run?: number | null;
-            /** @description After a `PUT`, the warnings about its retention. */
+            /** @description After a `PUT` of the backup, warnings about its settings for how long snapshots are kept. */
             warnings?: string[];
         };
-        /** @description The holder of a role. */
+        /** @description A role binding: it grants a role to one holder, in one project or in the whole cluster. */
         BindingRow: {
             /** @description The only project where the binding counts; absent: the whole cluster. */
             project?: string | null;
@@ -1010,25 +1213,40 @@ export interface components {
         };
         /** @description Layers of images. */
         BlobList: {
-            /** @description The digests of their uncompressed contents (diff IDs), each `sha256:` and 64 digits. */
+            /**
+             * @description The digest of each layer's uncompressed contents (its diff ID): `sha256:` and 64 hexadecimal
+             *     digits.
+             */
             digests: string[];
         };
-        /** @description A job that another one depends on, directly or not, and that needs an operator. */
+        /**
+         * @description A job that keeps another job from starting until an operator acts. The other job depends on it,
+         *     directly or through further jobs.
+         */
         BlockingJob: {
             /** @description Whether the job exists. */
             exists: boolean;
-            /** @description The job, as `orch status` takes it. */
+            /** @description The name of the blocking job, in the form that the command `orch status` accepts. */
             job: string;
             /** @description The problem of the blocking job, and the remedy. */
             message: string;
         };
-        /** @description The outcome of a cell's cache lookup. */
+        /**
+         * @description Whether a step of a workflow reused the cached result of an earlier run (a hit), or had to run
+         *     (a miss). A step with a `matrix` has this for each combination of its values.
+         */
         CacheStatus: {
-            /** @description The run that produced the result of a hit, for example `release.11`. It may have expired. */
+            /**
+             * @description For a cache hit, the run that produced the reused result, as `WORKFLOW.NUMBER`, for example
+             *     `build.11`. That run may have been deleted since.
+             */
             from?: string | null;
-            /** @description Whether the cell took an earlier result instead of running. */
+            /** @description Whether the step reused an earlier result instead of running. */
             hit: boolean;
-            /** @description The outcome in words: for a hit the run, for a miss what differed. */
+            /**
+             * @description The outcome in words. For a hit, it names the run whose result was reused. For a miss, it
+             *     says why no earlier result could be used.
+             */
             message: string;
         };
         /** @description Whether the caller may do something. */
@@ -1046,10 +1264,13 @@ export interface components {
             reserved: components["schemas"]["Resources"];
             /** @description Total resources. */
             total: components["schemas"]["Resources"];
-            /** @description The resource usage of the hosts as a whole. */
+            /** @description The measured resource usage of the hosts, including processes that orch does not run. */
             used: components["schemas"]["Used"];
         };
-        /** @description A cell of a step. */
+        /**
+         * @description A cell: one execution of a workflow's step. A step with a `matrix` has a cell for each
+         *     combination of the matrix's values; any other step has one cell.
+         */
         CellRow: {
             /** @description The allocation of the last attempt. */
             allocation?: string | null;
@@ -1064,9 +1285,9 @@ export interface components {
              * @description The cell's number, from 0.
              */
             cell: number;
-            /** @description The job or run that the cell has started. */
+            /** @description The other job, or the run of another workflow, that the cell has started. */
             job?: string | null;
-            /** @description The values of the matrix. */
+            /** @description The combination of matrix values that this cell runs with, by name. */
             matrix?: Record<string, never>;
             /** @description The reason why the cell is in its state, or what it waits for; may be empty. */
             message: string;
@@ -1077,25 +1298,38 @@ export interface components {
             question?: components["schemas"]["QuestionRow"] | null;
             /** @description A stable code for `message`, if it has one. */
             reason_code?: string | null;
-            /** @description The cell's state, as that of a step. */
+            /** @description The cell's state, which has the same possible values as a step's state. */
             state: components["schemas"]["StepRowState"];
-            /** @description The text of `message` without the command that lets the run continue, if it ends with one. */
+            /**
+             * @description A shorter form of `message`, for the case that `message` ends by suggesting a command with
+             *     which to continue the run: the same text without that command.
+             */
             summary?: string | null;
         };
-        /** @description A certificate of services, or why there is none for a host name. */
+        /**
+         * @description A TLS certificate that proxies use for the host names of services. A host name that has no
+         *     certificate also gets a row, which says why.
+         */
         CertificateRow: {
             again_at?: components["schemas"]["Time"] | null;
-            /** @description The certificate's host names; the first one names it. */
+            /**
+             * @description The host names that the certificate covers. The first one also serves as the certificate's
+             *     name.
+             */
             hosts: string[];
             /** @description The authority that has signed the certificate. */
             issuer?: string | null;
-            /** @description The certificate's origin: `given` by an operator, or issued through `acme`. */
+            /**
+             * @description Where the certificate comes from: `given` if an operator has supplied it, or `acme` if orch
+             *     orders it from a certificate authority through the ACME protocol.
+             */
             origin: string;
             /** @description The reason why the certificate authority has not issued the certificate. */
             problem?: string | null;
             /**
-             * @description The state of the certificate, or of the order for a name that has none or whose renewal has
-             *     begun; `skipped` if none is ordered.
+             * @description The state of the certificate. If the host name has no certificate yet, or its renewal has
+             *     begun, this is the state of the request for a new one (the ACME order). It is `skipped` if
+             *     orch requests no certificate for the name.
              */
             state?: components["schemas"]["CertificateState"];
             valid_until?: components["schemas"]["Time"] | null;
@@ -1103,15 +1337,27 @@ export interface components {
             warnings?: string[];
         };
         /**
-         * @description The state of a certificate, or of the order for one.
+         * @description The state of a TLS certificate, or of the request for one from an ACME certificate
+         *     authority. `valid`, `expired`: the certificate exists, and is valid or has expired.
+         *     `waiting`: the request is not finished. `failed`: the request has failed. `skipped`: orch
+         *     requests no certificate for this host name.
          * @enum {string}
          */
         CertificateState: "valid" | "expired" | "waiting" | "failed" | "skipped";
-        /** @description A row of the comparison. What does not apply is empty. */
+        /**
+         * @description One criterion by which a canary deployment compares the job's new version with the old one.
+         *     Fields that don't apply to the criterion are empty strings.
+         */
         CheckCriterion: {
-            /** @description The limit that `update.checks` requires. */
+            /**
+             * @description What the new version must meet, as set under `update.checks` in the job file. For errors and
+             *     latency, it is the allowed increase over the old version, for example `+5%`.
+             */
             limit: string;
-            /** @description The criterion: `requests`, `errors`, `latency`, `restarts`, `query` or `job`. */
+            /**
+             * @description The criterion: `requests`, `errors`, `latency`, `restarts`, or `query` or `job` for the
+             *     query or the job that the job file names under `update.checks`.
+             */
             name: string;
             /** @description The new version's value. */
             new: string;
@@ -1120,11 +1366,12 @@ export interface components {
             /** @description The result: `pending`, `passed`, `failed` or `inconclusive`. */
             result: string;
         };
-        /** @description What a check has measured of one version. */
+        /** @description What a check during a canary deployment has measured for one version of the job. */
         CheckFigures: {
             /**
              * Format: int64
-             * @description The number of attempts that failed, also if a retry succeeded.
+             * @description The number of requests to the version's replicas that failed, even if a retry then
+             *     succeeded.
              */
             errors: number;
             /**
@@ -1134,7 +1381,8 @@ export interface components {
             p95_micros?: number | null;
             /**
              * Format: int64
-             * @description The number of attempts that proxies made on the version's replicas.
+             * @description The number of requests that proxies sent to the version's replicas. Each retry counts as a
+             *     request.
              */
             requests: number;
             /**
@@ -1143,7 +1391,7 @@ export interface components {
              */
             restarts: number;
         };
-        /** @description The latest result of a check. */
+        /** @description The latest result of a task's health check or readiness check. */
         CheckRow: {
             /**
              * @description The kind of the check: a failing health check restarts the task, and a failing readiness
@@ -1160,7 +1408,8 @@ export interface components {
             task: string;
         };
         /**
-         * @description The kind of a check of a task.
+         * @description The kind of a task's check. When a `health` check fails, the task is restarted. While a
+         *     `readiness` check fails, the task receives no traffic.
          * @enum {string}
          */
         CheckRowKind: "health" | "readiness";
@@ -1178,28 +1427,34 @@ export interface components {
             checksum: string;
             /**
              * Format: int32
-             * @description The log format that the cluster uses.
+             * @description The version of the Raft log's data format that the cluster uses.
              */
             format?: number;
             /** @description The server that responded. */
             server: string;
         };
-        /** @description A commit. */
+        /** @description A Git commit. */
         CommitRow: {
             /** @description The author, as `NAME <ADDRESS>`; empty if the commit could not be fetched. */
             author: string;
             /** @description The commit's full ID. */
             id: string;
-            /** @description The principal whose signature was verified. */
+            /**
+             * @description The signer's name (principal) in the SSH allowed signers file, if the commit's signature was
+             *     verified.
+             */
             signer?: string | null;
             /** @description The first line of the commit's message. */
             subject: string;
         };
-        /** @description A copy in a choice. */
+        /**
+         * @description A copy of a volume, that is the volume's data on one node, which was either chosen for the
+         *     volume's jobs or left unused.
+         */
         ComparedCopy: {
-            /** @description The data that the copy has, in words. */
+            /** @description A description of the data in this copy, for comparing it with the other copies. */
             data: string;
-            /** @description The volume's name in the engine. */
+            /** @description The volume's name in the container engine, such as Docker. */
             name: string;
             /** @description The copy's node. */
             node: string;
@@ -1213,12 +1468,14 @@ export interface components {
             core_hours_wasted: number;
             /**
              * Format: double
-             * @description The price of the wasted CPU and memory; none without prices.
+             * @description The price of the CPU and memory that were reserved and not used. Null if no prices are set
+             *     in the cluster's variable `orch/prices`.
              */
             cost_wasted?: number | null;
             /**
              * Format: double
-             * @description Steady change of used CPU per week, in percent of its mean; none with less than 4 days.
+             * @description The trend of the project's CPU usage: its change per week, in percent of the mean usage.
+             *     Null if fewer than 4 days were measured.
              */
             cpu_trend_percent?: number | null;
             /** @description The reserved and used resources and their cost for each 24 hours, oldest first. */
@@ -1235,12 +1492,13 @@ export interface components {
             memory_gib_hours_wasted: number;
             /**
              * Format: double
-             * @description Steady change of used memory per week, in percent of its mean; none with less than 4 days.
+             * @description The trend of the project's memory usage: its change per week, in percent of the mean usage.
+             *     Null if fewer than 4 days were measured.
              */
             memory_trend_percent?: number | null;
             /** @description The project. */
             project: string;
-            /** @description The reserved and used resources of the whole time, and their cost. */
+            /** @description The resources that the project reserved and used over all compared days, and their cost. */
             total: components["schemas"]["Hours"];
         };
         /**
@@ -1252,17 +1510,23 @@ export interface components {
         ControlRuns: {
             /** @description The action: `pause`, `resume` or `cancel`. */
             action: string;
-            /** @description Only the runs of this workflow; without it, those of all in the project. */
+            /** @description Only the runs of this workflow. If absent, the runs of all workflows in the project. */
             job?: string | null;
-            /** @description Whether cleanup steps don't run, and those that do are stopped; only with `cancel`. */
+            /**
+             * @description Whether to cancel without cleanup: the steps that would clean up after a cancellation are
+             *     not started, and are stopped if they already run. Only with the action `cancel`.
+             */
             now?: boolean;
             /**
              * Format: int32
-             * @description The number of the only run of `job` to change.
+             * @description Only the run with this number, of the workflow that `job` names.
              */
             run?: number | null;
         };
-        /** @description The last error of a controller: background work of a server, such as the renewal of certificates. */
+        /**
+         * @description The last error of a controller: background work of a server, such as the renewal of
+         *     certificates.
+         */
         ControllerErrorRow: {
             /** @description The time when the error happened, by the server's clock. */
             at: components["schemas"]["Time"];
@@ -1273,7 +1537,7 @@ export interface components {
             /** @description The server's name. */
             server: string;
         };
-        /** @description How and when a copy came to its node. */
+        /** @description How and when a copy of a volume, that is the volume's data on one node, came to that node. */
         CopyOriginRow: {
             /** @description The time when the copy came to its node. */
             at: components["schemas"]["Time"];
@@ -1284,13 +1548,19 @@ export interface components {
             /** @description The origin in words. */
             message: string;
         };
-        /** @description The record of a named volume's copy on one node. */
+        /**
+         * @description What the cluster has recorded about one copy of a named volume. A copy is the volume's data on
+         *     one node; copies are not replicated or kept in sync.
+         */
         CopyRecord: {
-            /** @description Whether no job depends on the copy. */
+            /**
+             * @description Whether the data is disposable, like a cache, so that no job has to run on the copy's node
+             *     or wait for it.
+             */
             disposable: boolean;
             /**
-             * @description The last copies that the volume no longer has, newest first. Only the volume's first row in
-             *     a page has them.
+             * @description The most recent copies that the volume used to have, but no longer has, newest first. If a
+             *     page lists the volume several times, only the first of those rows has this field.
              */
             former_copies?: components["schemas"]["FormerCopyRow"][];
             last_backup_at?: components["schemas"]["Time"] | null;
@@ -1300,29 +1570,46 @@ export interface components {
             /** @description Whether the volume has no other copy. */
             only_copy: boolean;
             origin?: components["schemas"]["CopyOriginRow"] | null;
-            /** @description The replicas that stay with the copy, also of purged jobs, for example `shop/db.0`. */
+            /**
+             * @description The replicas that are tied to this copy, and so run on its node, for example `shop/db.0`.
+             *     Replicas of purged jobs are included.
+             */
             replicas: string[];
-            /** @description Whether the copy is back after its jobs have continued without it, and awaits a choice. */
+            /**
+             * @description Whether this copy has reappeared after its jobs had continued without it, as when a lost
+             *     host returns. An operator then has to choose which copy the jobs use, or remove this one.
+             */
             returned?: boolean;
             /**
              * @description The copy's state. It is `new` before its first use, and `unreachable` while its node is not
-             *     connected. With `missing`, `replaced` and `node_removed`, its jobs wait for an operator. No
-             *     job gets the copies of a move: `incomplete` before its switch, `outdated` after it,
-             *     `discarded` until it is removed.
+             *     connected. With `missing`, `replaced` and `node_removed`, the data is gone, and its jobs
+             *     wait for an operator. Three states come from moving the volume to another node, and no job
+             *     gets such a copy: `incomplete` (still being written), `outdated` (left on the old node) and
+             *     `discarded` (about to be removed).
              */
             status: components["schemas"]["VolumeCopyState"];
             /** @description A warning with what an operator should know or do. */
             warning?: string | null;
         };
-        /** @description The costs of runs. Each list starts with the most expensive. */
+        /**
+         * @description A report of what the runs of workflows have cost. Spending is counted in named amounts: `cost`
+         *     is money, and steps can report others, such as `tokens`. Each list starts with the most
+         *     expensive entry.
+         */
         CostReport: {
-            /** @description The budgets of projects in their current periods; empty with `job`. */
+            /**
+             * @description The budget of each project, with its spending in the budget's current day, week or month.
+             *     Empty if the request asked for one workflow with the parameter `job`.
+             */
             budgets: components["schemas"]["Spending"][];
-            /** @description The unit of `cost`, from `orch/prices`; may be empty. */
+            /** @description The currency of all costs, as set in the cluster's variable `orch/prices`. May be empty. */
             currency: string;
-            /** @description Whether `orch/prices` is set; if not, `cost` has only what steps report. */
+            /**
+             * @description Whether prices for resources are set in the cluster's variable `orch/prices`. If they are
+             *     not, the amount `cost` includes only the costs that steps report themselves.
+             */
             has_prices: boolean;
-            /** @description The total and the projection in words. */
+            /** @description The total spending, and the projected cost at the end of the month, in words. */
             message: string;
             /**
              * Format: double
@@ -1334,61 +1621,80 @@ export interface components {
              * @description The projected cost at the end of this month, at its daily average so far.
              */
             projection: number;
-            /** @description The most expensive runs that are still kept, each with the runs that it has started. */
+            /**
+             * @description The most expensive runs that the cluster still stores. The spending of a run includes that
+             *     of the runs which it has started.
+             */
             runs: components["schemas"]["Spending"][];
-            /** @description The start of the report: midnight in UTC before the time that was asked for. */
+            /** @description The start of the reported period: the requested start time, rounded down to midnight UTC. */
             since: components["schemas"]["Time"];
-            /** @description The spending of each step, without the workflows that it starts. */
+            /** @description The spending of each step. What other workflows spend when it starts them is not included. */
             steps: components["schemas"]["Spending"][];
-            /** @description The sums of the amounts since `since`, by name. */
+            /** @description The total of each amount over the reported period, by the amount's name. */
             total: {
                 [key: string]: number;
             };
-            /** @description The spending of each workflow, without the workflows that it starts. */
+            /**
+             * @description The spending of each workflow. What other workflows spend when it starts them is not
+             *     included.
+             */
             workflows: components["schemas"]["Spending"][];
         };
-        /** @description The Marathon definition of a migrated job. */
+        /** @description A request to store the Marathon definition of a job that was migrated from Marathon to orch. */
         DeclareRequest: {
-            /** @description The app or pod, as Marathon's API has it. */
+            /** @description The definition of the app or pod, in the JSON format of Marathon's API. */
             definition: Record<string, never>;
         };
-        /** @description A consumer's answer to a delivery. */
+        /**
+         * @description A consumer's acknowledgement or rejection of one message that a subscription has delivered to
+         *     it.
+         */
         DeliveryAnswer: {
             /**
-             * @description The answer: `ack`, `nack`, `extend`, `term` or `release`.
+             * @description What to do with the message. `ack`: it was processed. `nack`: processing failed, so deliver
+             *     it again. `extend`: allow more time to acknowledge it. `term`: make it a dead letter now,
+             *     without further deliveries. `release`: return it without counting this delivery.
              * @default
              */
             action: string;
             /**
-             * @description The delay: with `nack` the time until the next delivery, with `extend` the time from now on.
+             * @description A duration. With the action `nack`, the time until the message is delivered again. With
+             *     `extend`, the time from now that the consumer has to acknowledge the message.
              * @default null
              */
             delay: string | null;
             /**
-             * @description The text that is kept with the dead letter; only with `nack` and `term`.
+             * @description An explanation that is stored with the message if it becomes a dead letter; only with the
+             *     actions `nack` and `term`.
              * @default null
              */
             reason: string | null;
             /**
-             * @description The receipt of the delivery.
+             * @description The `receipt` that came with the delivered message.
              * @default
              */
             receipt: string;
         };
-        /** @description A comparison of the old and the new version over the same time. */
+        /**
+         * @description A check during a canary deployment: it compares measurements of the job's old and new version,
+         *     taken over the same period.
+         */
         DeploymentCheck: {
-            /** @description The figures as text, with their limits and results. */
+            /**
+             * @description The comparison as text, with one row for each criterion, such as errors or latency. A row
+             *     has the values of both versions, the limit and the result.
+             */
             criteria: components["schemas"]["CheckCriterion"][];
-            /** @description The figures of the new version. */
+            /** @description The measurements of the new version. */
             new: components["schemas"]["CheckFigures"];
-            /** @description The figures of the old version. */
+            /** @description The measurements of the old version. */
             old: components["schemas"]["CheckFigures"];
             /**
              * Format: int64
-             * @description The time that the figures cover, in seconds.
+             * @description The length of the measured period, in seconds.
              */
             seconds: number;
-            /** @description The number of the check's step, from 1. */
+            /** @description The position of this check among the deployment's steps, from 1. */
             step: number;
         };
         /** @description The progress of a deployment, in replicas. */
@@ -1400,7 +1706,8 @@ export interface components {
             old: number;
             /**
              * Format: int32
-             * @description Updated replicas that have been ready for `min_healthy`.
+             * @description The number of replicas that run the new version, and have been ready for at least the time
+             *     that the job file sets as `min_healthy`.
              */
             ready: number;
             /**
@@ -1416,13 +1723,16 @@ export interface components {
         };
         /** @description The change of a service or system job from one version to the next. */
         DeploymentRow: {
-            /** @description The text of `reason` without the revert, if the deployment was reverted. */
+            /**
+             * @description If the deployment was reverted, the reason why it failed: the text of `reason` without the
+             *     part that reports the revert.
+             */
             cause?: string | null;
             /** @description The time of the last change of the deployment's status. */
             changed_at: components["schemas"]["Time"];
             /**
-             * @description The last failure of a failed deployment's replicas, with the end of their output; at most 3.
-             *     Absent in lists.
+             * @description If the deployment has failed, the last failure of up to 3 of its replicas, each with its
+             *     last lines of output. Left out in lists of deployments.
              */
             failures?: components["schemas"]["Failure"][];
             /**
@@ -1435,8 +1745,8 @@ export interface components {
             /** @description The job's name in its project. */
             job: string;
             /**
-             * @description Whether all canaries or the whole second set are ready, and the deployment is waiting for
-             *     promotion.
+             * @description Whether the deployment is waiting to be promoted, because all its canaries are ready, or, in
+             *     a blue-green deployment, all replicas of the new version.
              */
             needs_promotion: boolean;
             progress?: components["schemas"]["DeploymentProgress"] | null;
@@ -1447,9 +1757,15 @@ export interface components {
             reason: string;
             /** @description A stable code for `reason`, if it has one. */
             reason_code?: string | null;
-            /** @description The deployment that reverts this one. */
+            /**
+             * @description If this deployment failed and was reverted, the ID of the deployment that returns the job to
+             *     the earlier version.
+             */
             reverted_by?: string | null;
-            /** @description The failed deployment that this one reverts. */
+            /**
+             * @description If this deployment returns the job to an earlier version after a failed deployment, the ID
+             *     of the failed deployment.
+             */
             reverts?: string | null;
             /** @description When the version was submitted. */
             started_at: components["schemas"]["Time"];
@@ -1466,11 +1782,17 @@ export interface components {
             waits?: components["schemas"]["DeploymentWait"] | null;
         };
         /**
-         * @description The state of a deployment.
+         * @description The state of a deployment. `running`: it is in progress, or waits for promotion. `paused`:
+         *     it waits to be resumed. `successful`: all replicas run the new version and are ready.
+         *     `failed`: it has failed or was aborted. `superseded`: a newer version has replaced it, or
+         *     the job was stopped.
          * @enum {string}
          */
         DeploymentState: "running" | "paused" | "successful" | "failed" | "superseded";
-        /** @description The steps of a canary deployment. */
+        /**
+         * @description The steps of a canary deployment, such as shifting traffic, pausing, or a check that compares
+         *     the new version with the old one. Canaries are the first replicas of the new version.
+         */
         DeploymentSteps: {
             /** @description All steps, for example `traffic 5%`. */
             all: string[];
@@ -1478,21 +1800,30 @@ export interface components {
             /** @description The number of steps that are done. */
             done: number;
             /**
-             * @description Whether the deployment is at a manual pause before further steps, which a promotion would
-             *     skip.
+             * @description Whether the deployment waits at a manual pause that has further steps after it. Resuming the
+             *     deployment continues with those steps, whereas promoting it would skip them.
              */
             needs_resume: boolean;
-            /** @description The canaries' share of the requests, for example `5%`; absent if they have none of their own. */
+            /**
+             * @description The share of requests that is sent to the canaries, for example `5%`. Absent if no specific
+             *     share is set for them.
+             */
             traffic?: string | null;
         };
         /** @description What a deployment is waiting for. */
         DeploymentWait: {
             /** @description The time when the wait began. */
             since: components["schemas"]["Time"];
-            /** @description The action at the time `until`; empty without `until`. */
+            /**
+             * @description What happens when the wait ends by itself at the time in `until`, in words. Empty if the
+             *     wait has no such end.
+             */
             then?: string;
             until?: components["schemas"]["Time"] | null;
-            /** @description A phrase that fits after "waiting for": `web.3 to become ready`. */
+            /**
+             * @description What the deployment is waiting for, as a phrase that can follow "waiting for", for example
+             *     `web.3 to become ready`.
+             */
             what: string;
         };
         /** @description A login that the user has to confirm with a browser on any machine. */
@@ -1509,7 +1840,7 @@ export interface components {
             interval: number;
             /** @description A secret with which the client polls. */
             ticket: string;
-            /** @description The issuer's page. */
+            /** @description The URL of the identity provider's page on which the user enters `user_code`. */
             url: string;
             /** @description The issuer's page with the code filled in, if the issuer has one. */
             url_with_code?: string | null;
@@ -1520,7 +1851,7 @@ export interface components {
         DevicePending: {
             /**
              * Format: int64
-             * @description The least interval in seconds from now on, if the issuer names one.
+             * @description The minimum number of seconds between polls from now on, if the identity provider names one.
              */
             interval?: number | null;
             /** @description Whether the client has to add 5 seconds to its interval. */
@@ -1535,20 +1866,26 @@ export interface components {
         };
         /** @description A request to begin a login by the device flow (RFC 8628). */
         DeviceRequest: {
-            /** @description The issuer. */
+            /** @description The name of the issuer (OpenID Connect provider) to log in with. */
             issuer: string;
         };
-        /** @description An allocation that is left on a draining node. */
+        /** @description An allocation that is still on a node which is being drained. */
         DrainLeft: {
             /** @description The allocation. */
             allocation: string;
-            /** @description Whether the allocation has no replacement yet: the deadline would stop it without one. */
+            /**
+             * @description Whether the allocation belongs to a service and has no replacement on another node yet. If
+             *     the drain's deadline passed now, it would be stopped without a replacement.
+             */
             alone?: boolean;
-            /** @description The replica and why it is left: `db.0 stays: its data (volume pg) is on n1`. */
+            /**
+             * @description The replica's name and the reason why it is still on the node, for example
+             *     `db.0 stays: its data (volume pg) is on n1`.
+             */
             message: string;
             /**
-             * @description Whether the allocation will move or stop by itself; others are stopped at the deadline, if
-             *     there is one.
+             * @description Whether the allocation will move or end without an operator's help. If not, it stays until
+             *     the drain's deadline stops it, provided that the drain has a deadline.
              */
             moves: boolean;
             /** @description The allocation's replica, for example `db.0`. */
@@ -1556,36 +1893,49 @@ export interface components {
         };
         /** @description A request to drain a node. */
         DrainRequest: {
-            /** @description The time after which everything left is stopped at once, for example `10m` [default: never]. */
+            /**
+             * @description How long the drain may take, for example `10m`. After that, all allocations that are still
+             *     on the node are stopped at once [default: never].
+             */
             deadline?: string | null;
-            /** @description Whether to move all named volumes with their jobs, not only those with `move: auto`. */
+            /**
+             * @description Whether to move the data of all named volumes to other nodes together with their jobs.
+             *     Otherwise only volumes that job files mark with `move: auto` are moved.
+             */
             move_volumes?: boolean;
         };
         /** @description The drain of a node. */
         DrainRow: {
             deadline?: components["schemas"]["Time"] | null;
-            /** @description Allocations that have not ended yet, those that can't move first. */
+            /** @description The allocations on the node that have not ended yet. Those that can't move are listed first. */
             left?: components["schemas"]["DrainLeft"][];
             /** @description Whether the deadline has passed. */
             overdue?: boolean;
             /** @description The time when the drain started. */
             since: components["schemas"]["Time"];
-            /** @description The volumes that follow the drain, and have not arrived yet; the first 50. */
+            /**
+             * @description The volumes that the drain moves to other nodes, and that have not arrived there yet. Only
+             *     the first 50 are listed.
+             */
             volumes?: components["schemas"]["DrainVolume"][];
         };
-        /** @description A volume that follows a drain. */
+        /** @description A volume that has to move to another node because its node is being drained. */
         DrainVolume: {
             /** @description The volume's progress, or why it can't move. */
             message: string;
             /**
-             * @description The volume's name in the engine; `REPLICA:PATH` for one that ends with its container, and
-             *     `(anonymous)` for all that have not been checked.
+             * @description The volume's name in the container engine. An anonymous volume that is deleted with its
+             *     container appears as `REPLICA:PATH`. The name `(anonymous)` stands for all anonymous volumes
+             *     that have not been checked yet.
              */
             name: string;
             plan?: components["schemas"]["MovePlan"] | null;
             /** @description The volume's project. */
             project: string;
-            /** @description The volume's new node, or the draining one while it is checked; absent if it can't move. */
+            /**
+             * @description The node to which the volume moves. While the volume is still being checked, this is the
+             *     node that is being drained. Absent if the volume can't move.
+             */
             to?: string | null;
         };
         /** @description A request to change whether a node is eligible for new work. */
@@ -1600,8 +1950,8 @@ export interface components {
             /** @description The allocation. */
             allocation: string;
             /**
-             * @description The address without the port: that of the node, or the one that the job file sets for the
-             *     port.
+             * @description The host part of `address`. It is the node's address, unless the job file sets another
+             *     address for this port.
              */
             host: string;
             /**
@@ -1628,13 +1978,14 @@ export interface components {
              */
             version: number;
         };
-        /** @description All endpoints of a job at one moment. */
+        /** @description All endpoints of a job at one moment. An endpoint is the address of one port of a ready replica. */
         Endpoints: {
             /** @description The endpoints, ordered by replica, then port. Empty if no replica is ready. */
             endpoints: components["schemas"]["Endpoint"][];
             /**
              * Format: int64
-             * @description The index of the last log entry in the state that the endpoints were read from.
+             * @description The Raft log index of the cluster state from which the endpoints were read. A higher index
+             *     means a newer state.
              */
             index: number;
             /** @description The job's name in its project. */
@@ -1642,11 +1993,12 @@ export interface components {
             /** @description The owning project. */
             project: string;
         };
-        /** @description A page of events, with `?follow=false`. */
+        /** @description A page of events. It is returned instead of a stream if the request has `follow=false`. */
         EventPage: {
             /**
              * Format: int64
-             * @description The number of matching events before this page; only with `last`.
+             * @description The number of matching events that are older than those on this page. Counted only if the
+             *     request asked for the newest events with the parameter `last`.
              */
             earlier?: number;
             /** @description The events, oldest first. */
@@ -1654,7 +2006,7 @@ export interface components {
             kept_since?: components["schemas"]["Time"] | null;
             /**
              * Format: int64
-             * @description The `?since=` of the next page.
+             * @description The value to pass as the parameter `since` to get the next page.
              */
             next_since: number;
         };
@@ -1689,62 +2041,87 @@ export interface components {
             change: string;
             /** @description The deployment ID. */
             deployment?: string | null;
-            /** @description Whether something has failed. */
+            /** @description Whether the event reports a failure. */
             failure?: boolean;
             /** @description The new health of an allocation. */
             health?: string | null;
             /**
              * Format: int64
-             * @description The event's number: from 1 without gaps; `?since=` resumes after it.
+             * @description The event's number. Events are numbered from 1 without gaps. Pass a number as the parameter
+             *     `since` to get the events after it.
              */
             index: number;
-            /** @description The job, also of a deployment or allocation. */
+            /**
+             * @description The job that the event is about, or the job of the deployment or allocation that it is
+             *     about.
+             */
             job?: string | null;
             /** @description The kind of object that the event is about. */
             kind: components["schemas"]["EventRowKind"];
             /** @description Details; may be empty. */
             message?: string;
-            /** @description The node, also of an allocation. */
+            /** @description The node that the event is about, or the node of the allocation that it is about. */
             node?: string | null;
-            /** @description The path of a variable; the name of a policy, pool, alert rule or rule file. */
+            /**
+             * @description The path of the variable that the event is about. In an event about a policy, a node pool,
+             *     an alert rule or a rule file, the name of that object.
+             */
             path?: string | null;
-            /** @description The project of a job, deployment, allocation or variable. */
+            /** @description The project of the job, deployment, allocation or variable that the event is about. */
             project?: string | null;
             /** @description A stable code for `message`, if it has one. */
             reason_code?: string | null;
             /**
              * Format: int32
-             * @description The replica number; the number of a run.
+             * @description The replica number. In an event about a run of a workflow, the run's number instead.
              */
             replica?: number | null;
             state?: components["schemas"]["EventState"] | null;
-            /** @description The step of a run. */
+            /** @description The name of the step, in an event about a step of a workflow's run. */
             step?: string | null;
             /** @description The object that the event concerns, for example `shop/web.0` or `node n1`. */
             subject?: string;
             /**
              * Format: int64
-             * @description The version of a job or deployment.
+             * @description The version of the job, in an event about a job or a deployment. In an event about a release
+             *     (a submission of several jobs together), the release's number.
              */
             version?: number | null;
         };
         /**
-         * @description What an event is about.
+         * @description The kind of object that an event is about. Among them, `run` is an execution of a workflow,
+         *     `access` covers tokens, certificate authorities and members of the cluster, `pool` is an
+         *     autoscaled pool of nodes, `source` is a Git repository that the cluster deploys from,
+         *     `release` is a submission of several jobs together, and `marathon` is a deployment made
+         *     through the Marathon-compatible API. `time` means that the cluster's clock was set, and
+         *     `restored` that its state was restored from a snapshot.
          * @enum {string}
          */
         EventRowKind: "job" | "deployment" | "allocation" | "run" | "node" | "variable" | "secret" | "project" | "policy" | "access" | "alert" | "anomaly" | "pool" | "source" | "volume" | "backup" | "release" | "marathon" | "time" | "restored";
         /**
-         * @description The state that an event reports for an allocation or a node.
+         * @description The state that an event reports for an allocation or a node. A node is `ready`, `lost` (its
+         *     heartbeats have stopped) or `left` (its agent has signed off). The other values, and `lost`
+         *     too, are states of allocations.
          * @enum {string}
          */
         EventState: "pending" | "starting" | "running" | "stopping" | "stopped" | "complete" | "failed" | "lost" | "ready" | "left";
-        /** @description Something that a job keeps from before projects were separated. */
+        /**
+         * @description Something that an existing job may keep although a new job would be refused it, such as a host
+         *     name that another project owns. The job already had it when the cluster began to check tokens
+         *     and to separate projects.
+         */
         ExceptionRow: {
             /** @description The job. */
             job: string;
-            /** @description The exception, as the rest of a sentence that begins with the job. */
+            /**
+             * @description What the job may keep, in words. The text is written to follow the job's name, with which it
+             *     forms a sentence.
+             */
             keeps: string;
-            /** @description The permission that another job would need for the same; empty for a name. */
+            /**
+             * @description The permission that would be needed to submit a new job with the same setting. Empty if the
+             *     exception is the use of a name, such as a host name, that another project owns.
+             */
             permission: string;
             /** @description The job's project. */
             project: string;
@@ -1765,12 +2142,19 @@ export interface components {
              * @description The process's exit code.
              */
             code?: number | null;
-            /** @description The reason why the command could not run, or that the agent was lost. */
+            /**
+             * @description The reason why there is no exit code: the command could not run, or contact with the node's
+             *     agent was lost.
+             */
             error?: string | null;
         };
-        /** @description The value of a key, and where it comes from. */
+        /**
+         * @description The effective value of a key, and the variables that it comes from. Variables are set in three
+         *     layers: a project inherits from the cluster, and a job from its project. A key is the path of a
+         *     variable, or of a field in a variable's JSON value.
+         */
         Explanation: {
-            /** @description The lowest layer that contributes to the value: `cluster`, `project` or `job`. */
+            /** @description The most specific layer that contributes to the value: `cluster`, `project` or `job`. */
             layer: string;
             /** @description The key. */
             path: string;
@@ -1779,11 +2163,17 @@ export interface components {
             /** @description The key's value; `null` if a layer has removed it. */
             value: Record<string, never>;
         };
-        /** @description A port that is exposed through proxies. */
+        /** @description A port of a job that is exposed through proxies, the cluster's load balancers. */
         ExposedPort: {
-            /** @description The proxies that have not yet confirmed the job's last change, which is a few seconds old. */
+            /**
+             * @description The proxies that have not yet confirmed the job's last change. They are listed here only
+             *     while that change is a few seconds old.
+             */
             awaited_proxies?: string[];
-            /** @description The places where the port is exposed: a host name with a path, or `port 10000`. */
+            /**
+             * @description Where the proxies accept traffic for this port. Each entry is a host name with a path, or a
+             *     port of the proxies, written as `port 10000`.
+             */
             places: string[];
             /** @description The port's name. */
             port: string;
@@ -1792,9 +2182,15 @@ export interface components {
              *     change or could not open a port for it, and warnings about its rules.
              */
             problems?: string[];
-            /** @description The keys of the rules that apply to the port, such as `auth`. */
+            /**
+             * @description The load balancer rules that the job file sets for the port, each named by its key in the
+             *     job file, such as `auth`.
+             */
             rules?: string[];
-            /** @description The URLs of the places that have a host name, by place, while a proxy serves them. */
+            /**
+             * @description The URL for each entry of `places` that has a host name, with that entry as the key. An
+             *     entry has a URL only while a proxy serves it.
+             */
             urls?: {
                 [key: string]: string;
             };
@@ -1805,7 +2201,7 @@ export interface components {
             error: string;
             /**
              * Format: int32
-             * @description The exit code of the last run; 128 + N for signal N.
+             * @description The exit code with which the task last exited. It is 128 + N if signal N ended the task.
              */
             exit_code?: number | null;
             finished_at?: components["schemas"]["Time"] | null;
@@ -1837,12 +2233,13 @@ export interface components {
              */
             version?: number;
         };
-        /** @description The use of optional features. */
+        /** @description Which of orch's optional features the cluster does not use. */
         Features: {
             /**
-             * @description The features that are known to be unused, of `images`, `networks`, `policies`, `pools`,
-             *     `projects`, `proxies`, `runs`, `secrets`, `sources`, `topics`, `variables`, `volumes` and
-             *     `zookeeper`. One that the caller may not read is never listed.
+             * @description The names of the features that are known to be unused. The possible names are `images`,
+             *     `networks`, `policies`, `pools`, `projects`, `proxies`, `runs`, `secrets`, `sources`,
+             *     `topics`, `variables`, `volumes` and `zookeeper`. A feature is never listed if the caller
+             *     has no permission to read its objects.
              */
             unused: string[];
         };
@@ -1897,7 +2294,10 @@ export interface components {
              */
             size: number;
         };
-        /** @description What was last known of a copy that its volume no longer has. */
+        /**
+         * @description What was last known of a copy of a volume (the volume's data on one node) that has since been
+         *     moved away or lost.
+         */
         FormerCopyRow: {
             /** @description The time since which the volume no longer has the copy. */
             ended_at: components["schemas"]["Time"];
@@ -1906,7 +2306,7 @@ export interface components {
             last_writer?: string | null;
             /** @description The copy's history in words. */
             message: string;
-            /** @description The copy's name in the engine. */
+            /** @description The name that the copy had in the container engine. */
             name: string;
             /** @description The copy's node, which may have been removed. */
             node: string;
@@ -1920,7 +2320,9 @@ export interface components {
             status: components["schemas"]["FormerCopyState"];
         };
         /**
-         * @description Why a volume no longer has a copy.
+         * @description Why a copy of a volume (the volume's data on one node) no longer exists. `moved`: the data
+         *     went to another node. Otherwise the copy was lost, and then `replaced` by another copy,
+         *     `reset` by an operator, or `removed` from the cluster's records.
          * @enum {string}
          */
         FormerCopyState: "moved" | "replaced" | "reset" | "removed";
@@ -1942,11 +2344,12 @@ export interface components {
             teardown_at?: components["schemas"]["Time"] | null;
             /**
              * Format: int32
-             * @description The number of ended tasks whose last status update the framework has not acknowledged.
+             * @description The number of tasks that have ended, but for which the framework has not yet acknowledged
+             *     the final Mesos status update.
              */
             unacknowledged: number;
         };
-        /** @description A step that waits for approval. */
+        /** @description A step of a workflow's run that waits for approval. */
         GateLine: {
             /** @description The run, for example `release.12`. */
             id: string;
@@ -1954,12 +2357,15 @@ export interface components {
             job: string;
             /** @description The owning project. */
             project: string;
-            /** @description The step, without its cells. */
+            /**
+             * @description The waiting step. Its cells (one execution for each combination of its `matrix` values) are
+             *     left out.
+             */
             step: components["schemas"]["StepRow"];
         };
-        /** @description A job that needs another one. */
+        /** @description A dependency between two jobs: the job in `job` depends on the job in `needs`. */
         GraphRow: {
-            /** @description The job's name in its project. */
+            /** @description The name of the dependent job. */
             job: string;
             /** @description The reason why the dependency is not met; empty if it is. */
             message: string;
@@ -1969,11 +2375,12 @@ export interface components {
             needs: string;
             /** @description The project of the needed job. */
             needs_project: string;
-            /** @description The owning project. */
+            /** @description The project of the dependent job. */
             project: string;
             /**
-             * @description The state that the needed job must reach before this one starts: `started`, `healthy` or
-             *     `completed`; `with` if this one runs on its nodes.
+             * @description The state that the needed job must reach before the dependent job starts: `started`,
+             *     `healthy` or `completed`. The value `with` instead means that the dependent job runs on the
+             *     same nodes as the needed job.
              */
             until: string;
         };
@@ -1984,7 +2391,10 @@ export interface components {
             /** @description The secret. */
             secret: string;
         };
-        /** @description Resources multiplied by time. */
+        /**
+         * @description The resources that were reserved and used over a period, as amounts multiplied by hours: 2 cores
+         *     for 3 hours are 6 core hours.
+         */
         Hours: {
             /**
              * Format: double
@@ -2017,7 +2427,10 @@ export interface components {
              */
             memory_gib_hours_used: number;
         };
-        /** @description A name and the images that it is to stand for. The project must have their layers. */
+        /**
+         * @description The last request of an image push: it makes a name refer to one image for each platform. The
+         *     layers of these images must already be uploaded to the project.
+         */
         ImagePush: {
             /** @description The exact JSON text of each image's config; one for each platform. */
             configs: string[];
@@ -2026,43 +2439,61 @@ export interface components {
         };
         /** @description What a client has to know before it builds an image for a project. */
         ImageTargets: {
-            /** @description Whether the server is `orch dev`. */
+            /** @description Whether the server is the local development cluster that `orch dev` starts. */
             is_dev: boolean;
-            /** @description The names that were pushed to the project, with their tags. */
+            /** @description The names of the images that were pushed to the project, with their tags. */
             names: string[];
-            /** @description The platforms of the nodes that have an engine, for example `linux/amd64`. */
+            /**
+             * @description The platforms of the nodes that have a container engine such as Docker, for example
+             *     `linux/amd64`.
+             */
             platforms: string[];
-            /** @description Why the caller can't push, or the nodes can't load pushed images. */
+            /**
+             * @description The reason why the caller can't push images, or why the nodes can't load pushed images. Not
+             *     set if there is no such obstacle.
+             */
             refusal?: string | null;
         };
-        /** @description A pushed image of one platform, or a name whose image has expired. */
+        /**
+         * @description A container image for one platform that was pushed to a project. The cluster's servers store
+         *     such images, so that no registry is needed. A name whose image has expired also gets a row.
+         */
         ImageView: {
             /**
              * Format: int64
-             * @description Its compressed size, with the layers that it shares with other images.
+             * @description The image's compressed size in bytes, including the layers that it shares with other images.
              */
             bytes: number;
             /**
              * Format: int64
-             * @description The number of servers that are known to have it.
+             * @description The number of servers that are known to store the image.
              */
             copies: number;
             /**
              * Format: int64
-             * @description The number of servers that should have it.
+             * @description The number of servers that should store the image.
              */
             copies_wanted: number;
-            /** @description The digest of its config; empty if it has expired. */
+            /** @description The digest of the image's configuration (its OCI config). Empty if the image has expired. */
             digest: string;
-            /** @description Whether the name still stands for it. */
+            /**
+             * @description Whether the name still refers to this image. It no longer does, for example, after another
+             *     image was pushed under the same name.
+             */
             is_current: boolean;
-            /** @description The jobs whose kept versions or runs use it, as far as the caller may read them. */
+            /**
+             * @description The jobs that use the image in a version or a workflow run that the cluster still stores.
+             *     Jobs that the caller may not read are left out.
+             */
             jobs: string[];
-            /** @description The name under which it was pushed. */
+            /** @description The name under which the image was pushed. */
             name: string;
-            /** @description Its platform, for example `linux/amd64`; empty if it has expired. */
+            /** @description The image's platform, for example `linux/amd64`. Empty if the image has expired. */
             platform: string;
-            /** @description What is wrong with it and the remedy, as the rest of a sentence that begins with its name. */
+            /**
+             * @description What is wrong with the image, and the remedy. The text is written to follow the image's
+             *     name, with which it forms a sentence.
+             */
             problem?: string | null;
             /** @description The owning project. */
             project: string;
@@ -2081,7 +2512,10 @@ export interface components {
                 [key: string]: components["schemas"]["ImportLine"];
             };
         };
-        /** @description A move, a run of a backup or an operation that is in progress. */
+        /**
+         * @description Work on volumes that is in progress: a move to another node, a run of a backup, or an operation
+         *     (a restore, upload, removal or recovery).
+         */
         InProgressRow: {
             /**
              * Format: int64
@@ -2092,36 +2526,43 @@ export interface components {
             kind: components["schemas"]["VolumeWorkKind"];
             /** @description Its progress, or what it waits for, in words. */
             message: string;
-            /** @description The node that it writes to; absent for a backup. */
+            /** @description The node on which the work changes volumes; absent for a backup. */
             node?: string | null;
             /**
              * Format: int32
              * @description The share that is done, from 0 to 100; absent if it is not known.
              */
             percent?: number | null;
-            /** @description The `status` of the move, the run or the operation. */
+            /**
+             * @description The state of the work: the same value as the field `status` of the move, the backup run or
+             *     the operation.
+             */
             phase: string;
             /** @description The project of the work. */
             project: string;
             /** @description The time when it began. */
             started_at: components["schemas"]["Time"];
-            /** @description The names of its volumes, or that of the backup. */
+            /** @description The names of the affected volumes, or for a run of a backup, the backup's name. */
             what: string;
         };
-        /** @description Failures of a job's tasks without a quiet time between them. */
+        /**
+         * @description An incident: a series of failures of one job's tasks. It ends after 15 minutes without a
+         *     failure.
+         */
         IncidentRow: {
             /** @description The allocation of the last failure. */
             allocation: string;
             /**
              * Format: int32
-             * @description The number of failed exits and starts, and of child processes killed for memory.
+             * @description The number of failures in the incident. These are tasks that exited with a failure or could
+             *     not start, and child processes of tasks that were killed for lack of memory.
              */
             failures: number;
             /** @description The time of the first failure. */
             first_at: components["schemas"]["Time"];
             /**
              * Format: int32
-             * @description The replica number of the last failure.
+             * @description The number of the replica that failed last.
              */
             index: number;
             /** @description The job's name in its project. */
@@ -2132,16 +2573,19 @@ export interface components {
             next_step: components["schemas"]["NextStep"];
             /** @description The node of the last failure. */
             node: string;
-            /** @description Whether the job is meant to run, and has not been quiet for long enough. */
+            /**
+             * @description Whether the incident is not over yet: the job should be running, and its last failure was
+             *     less than 15 minutes ago.
+             */
             ongoing: boolean;
             /**
              * Format: int32
-             * @description The number of kills for memory among the failures.
+             * @description How many of the incident's failures were out-of-memory kills.
              */
             oom_kills: number;
             /**
-             * @description The last lines of output of the last failure; only of the newest incident, in the job's
-             *     status.
+             * @description The last lines that the task wrote before the incident's last failure. They are included
+             *     only in the status of a job, and there only for the job's newest incident.
              */
             output_tail: string;
             /** @description The owning project. */
@@ -2156,32 +2600,42 @@ export interface components {
              */
             version: number;
         };
-        /** @description An issuer. */
+        /**
+         * @description An issuer: an external identity provider that the cluster trusts, either by OpenID Connect or as
+         *     a CA of client certificates.
+         */
         IssuerRow: {
             /** @description The time when the issuer was last written. */
             changed_at: components["schemas"]["Time"];
             /** @description The caller that last wrote the issuer. */
             changed_by: string;
-            /** @description The issuer's name in subjects. */
+            /**
+             * @description The issuer's name, which role bindings use as ISSUER in `user:ISSUER/NAME` and
+             *     `group:ISSUER/NAME`.
+             */
             name: string;
             /** @description The issuer's settings. */
             settings: components["schemas"]["IssuerSettings"];
         };
-        /** @description The settings of an issuer: `url` for OpenID Connect, or `client_ca` for client certificates. */
+        /**
+         * @description The settings of an issuer, which is an external identity provider that the cluster trusts. Set
+         *     `url` for OpenID Connect, or `client_ca` for client certificates.
+         */
         IssuerSettings: {
             /**
-             * @description The claim `aud` of JWTs that programs send; absent: they are not accepted.
+             * @description The value that the claim `aud` must have in a JWT of this issuer that a program sends to the
+             *     API. If absent, such JWTs are not accepted.
              * @default null
              */
             audience: string | null;
             /**
-             * @description The authorities of the issuer's web server (PEM) [default: those that a server's host
-             *     trusts].
+             * @description The CA certificates (PEM) with which orch verifies the issuer's HTTPS server [default: those
+             *     that the host of the orch server trusts].
              * @default null
              */
             ca: string | null;
             /**
-             * @description The authorities that sign client certificates (PEM).
+             * @description The CA certificates (PEM) that sign client certificates.
              * @default null
              */
             client_ca: string | null;
@@ -2206,7 +2660,8 @@ export interface components {
              */
             groups_separator: string | null;
             /**
-             * @description Claims that each token must have, each with a pattern.
+             * @description Claims that each of the issuer's tokens must have: a map from the claim's name to a pattern
+             *     that its value must match.
              * @default {}
              */
             require: {
@@ -2223,7 +2678,7 @@ export interface components {
              */
             ttl: string | null;
             /**
-             * @description The claim `iss` of the issuer's tokens.
+             * @description The URL of the OpenID Connect provider, as in the claim `iss` of its tokens.
              * @default null
              */
             url: string | null;
@@ -2247,8 +2702,8 @@ export interface components {
              */
             version: number;
             /**
-             * @description Warnings about what the change means for the job's volumes, its migrations, and the other
-             *     jobs of its release.
+             * @description Warnings about how the change affects the job's volumes, its migrations (batch jobs that
+             *     must succeed before it starts), and the other jobs that were submitted together with it.
              */
             warnings?: string[];
         };
@@ -2258,18 +2713,22 @@ export interface components {
             /** @description The resource usage of all replicas of the job. */
             used: components["schemas"]["Used"];
         };
-        /** @description The plan of one job. */
+        /** @description What submitting a job file would change for one of its jobs. */
         JobPlan: {
-            /** @description The action on the job: `create`, `update`, `start` (it is stopped or finished) or `none`. */
+            /**
+             * @description What the submission would do to the job: `create` it, `update` it, `start` it again because
+             *     it is stopped or finished, or nothing (`none`).
+             */
             action: string;
             /** @description The changed fields. */
             changes: components["schemas"]["FieldChange"][];
             /**
-             * @description The images that the job's first nodes would run; for a workflow or unplaced replicas, those of
-             *     the nodes that could get them. Names that a registry resolves at each start are left out.
+             * @description The images that the job would run on the first nodes on which it would be placed. For a
+             *     workflow, or for replicas that would get no node, the images are those on the nodes that
+             *     could run them. Image names that are resolved at a registry at each start are left out.
              */
             images?: components["schemas"]["PlannedImage"][];
-            /** @description Whether running replicas are unaffected. */
+            /** @description Whether the change would apply without replacing the replicas that are running. */
             in_place: boolean;
             /** @description The job's name in its project. */
             job: string;
@@ -2308,8 +2767,9 @@ export interface components {
             created_at: components["schemas"]["Time"];
             /**
              * Format: int32
-             * @description Desired replicas; for a system job, the number of suitable nodes; for a workflow, the number of
-             *     runs that have not ended; for a framework, that of such tasks.
+             * @description The number of replicas that the job should have. For a system job, this is the number of
+             *     suitable nodes. For a workflow, it is the number of runs that have not ended, and for a
+             *     Mesos framework the number of its tasks that have not ended.
              */
             desired: number;
             /**
@@ -2327,15 +2787,21 @@ export interface components {
              * @description Replicas that pass their checks and receive traffic.
              */
             healthy: number;
-            /** @description The summary of the job's recent failures, until it has been quiet for a while. */
+            /**
+             * @description A summary of the job's ongoing incident, which is a series of failures of its tasks. It is
+             *     no longer reported after 15 minutes without a failure.
+             */
             incident?: string | null;
             /** @description The job's name in its project. */
             job: string;
-            /** @description Why some replicas are not ready, or else `incident`, in one line; may be empty. */
+            /**
+             * @description One line that says why some replicas are not ready. If there is no such reason, it has the
+             *     summary of recent failures that is also in `incident`. May be empty.
+             */
             message: string;
             /**
              * Format: int64
-             * @description Kills for memory since the job was created.
+             * @description The number of out-of-memory kills in the job's tasks since the job was created.
              */
             oom_kills?: number;
             /**
@@ -2347,7 +2813,8 @@ export interface components {
             project: string;
             /**
              * Format: int64
-             * @description Restarts and reschedules after failures, since the job was created.
+             * @description How often the job's replicas were restarted or rescheduled after a failure, since the job
+             *     was created.
              */
             restarts?: number;
             /**
@@ -2374,7 +2841,8 @@ export interface components {
             type: string;
             /**
              * Format: int32
-             * @description Healthy or exited replicas of the current version.
+             * @description The number of replicas that have the job's current version, and are healthy or have exited
+             *     with code 0.
              */
             up_to_date: number;
             /**
@@ -2383,40 +2851,53 @@ export interface components {
              */
             version: number;
         };
-        /** @description The source that owns a job. */
+        /**
+         * @description The source that manages a job. A source is a Git repository that orch polls, and whose job files
+         *     it applies (GitOps).
+         */
         JobSource: {
             commit?: components["schemas"]["CommitRow"] | null;
             /** @description The source's name in the job's project. */
             name: string;
-            /** @description Whether the source undoes a change by hand now. */
+            /**
+             * @description Whether the source would currently undo a manual change of the job, by applying the
+             *     repository's definition again.
+             */
             undoes_changes: boolean;
             /** @description A warning about what happens to a change by hand. */
             warning: string;
         };
         /**
-         * @description The state of a job. Which states occur depends on the type of the job.
+         * @description The state of a job. A service or system job is `pending` (no replica is placed), `starting`,
+         *     `updating` (old replicas are being replaced), `running`, `degraded` (only some replicas are
+         *     ready), `failed`, or `exited` (all replicas have exited with code 0, and are not restarted).
+         *     A batch job is `complete` when it has succeeded. A workflow is `waiting` between its runs.
+         *     Any job is `stopping` and then `stopped` after a request to stop it.
          * @enum {string}
          */
         JobState: "pending" | "starting" | "updating" | "running" | "degraded" | "waiting" | "complete" | "exited" | "failed" | "stopping" | "stopped";
         /** @description The status of a job. */
         JobStatus: components["schemas"]["JobRow"] & {
             /**
-             * @description Each desired replica, and those still stopping. At most 1000; the list of allocations has
-             *     all.
+             * @description A row for each replica that the job should have, and for each allocation that is still
+             *     stopping. At most 1000 rows are included; list the job's allocations to get all.
              */
             allocations: components["schemas"]["AllocationRow"][];
-            /** @description The job's ongoing anomalies. */
+            /** @description The job's ongoing anomalies: metrics that are currently outside their expected range. */
             anomalies?: components["schemas"]["AnomalyRow"][];
             autoscale?: components["schemas"]["AutoscaleStatus"] | null;
             blocked_by?: components["schemas"]["BlockingJob"] | null;
-            /** @description Whether an earlier version was healthy and runs something else. */
+            /**
+             * @description Whether there is a version to roll back to: an earlier version that was healthy, and that
+             *     differs from the current one in what its replicas run.
+             */
             can_roll_back?: boolean;
             /** @description The job's latest deployments, newest first. */
             deployments?: components["schemas"]["DeploymentRow"][];
             /**
              * Format: int64
-             * @description The earlier version that the current one continues, if only replicas, resources, secrets,
-             *     variables or dependencies have changed since.
+             * @description If the current version was made by only scaling or resizing an earlier version, or by a
+             *     change of secrets, variables or dependencies, the number of that earlier version.
              */
             derived_from?: number | null;
             /** @description The job's ports that are exposed through proxies, and how they are reached. */
@@ -2426,9 +2907,15 @@ export interface components {
             framework?: components["schemas"]["FrameworkStatus"] | null;
             /** @description The images that the image names of the job's current version resolved to. */
             images?: components["schemas"]["PinnedImage"][];
-            /** @description The job's last incidents, newest first. */
+            /**
+             * @description The job's last incidents, newest first. An incident is a series of failures of the job's
+             *     tasks.
+             */
             incidents?: components["schemas"]["IncidentRow"][];
-            /** @description Whether the job is deleted once its allocations have ended. */
+            /**
+             * @description Whether the job was stopped with a request to purge it, so that it will be deleted once its
+             *     allocations have ended.
+             */
             purged: boolean;
             /** @description The jobs of the same project that are restarted after each update of this one. */
             restarts_jobs?: string[];
@@ -2441,12 +2928,18 @@ export interface components {
             source?: components["schemas"]["JobSource"] | null;
             /** @description The current version as a job file, without passwords. */
             spec: Record<string, never>;
-            /** @description Those of the warnings that are only known once a replica has started. */
+            /** @description The entries of `warnings` that could only be detected after a replica had started. */
             start_warnings?: string[];
-            /** @description Fields of the job's app or pod in Marathon's API that are not honoured as they were sent. */
+            /**
+             * @description For a job that was submitted through the Marathon-compatible API, the fields of its Marathon
+             *     app or pod definition that orch does not apply as they were sent.
+             */
             unmet?: string[];
             unplaced?: components["schemas"]["Unplaced"] | null;
-            /** @description The copies of named volumes that the job's replicas have; at most 20. */
+            /**
+             * @description The named volumes that the job's replicas use, with one row for the data of a volume on one
+             *     node. At most 20 rows are included.
+             */
             volumes?: components["schemas"]["JobVolume"][];
             /** @description Warnings about what may not work as expected, for example a volume that is not kept. */
             warnings?: string[];
@@ -2469,16 +2962,18 @@ export interface components {
             deployment?: components["schemas"]["VersionDeployment"] | null;
             /** @description The images that the version's image names resolved to. */
             images?: components["schemas"]["PinnedImage"][];
-            /** @description Whether a rollback that names no version goes to this one. */
+            /** @description Whether a rollback would return to this version if the request named no version. */
             is_rollback_target?: boolean;
             /**
-             * @description What speaks against a rollback to it: its release was undone, or its migration may not have
-             *     run.
+             * @description Warnings against rolling back to this version: it was part of a release (a submission of
+             *     several jobs together) that was undone, or its migration (a batch job that must succeed
+             *     before it starts) may not have run.
              */
             rollback_warnings?: string[];
             /**
              * Format: int64
-             * @description The first version that runs identical replicas, if that is another one.
+             * @description If an earlier version runs exactly the same replicas as this one, for example because the
+             *     job was only scaled since, the number of the first such version.
              */
             same_as?: number | null;
             /**
@@ -2486,7 +2981,10 @@ export interface components {
              * @description The version's number, from 1.
              */
             version: number;
-            /** @description Whether all replicas of the version were ready once, so that a rollback may choose it. */
+            /**
+             * @description Whether all replicas of this version were ready at some time. If so, a rollback may choose
+             *     this version.
+             */
             was_healthy?: boolean;
         };
         /** @description A job. */
@@ -2504,23 +3002,32 @@ export interface components {
             mounts?: string[];
             /** @description Suggested commands for what to do next. */
             next_steps: components["schemas"]["NextStep"][];
-            /** @description The job's replicas, by allocation or `unplaced.INDEX`. */
+            /**
+             * @description The job's replicas, by allocation ID. A replica without a node has the key `unplaced.INDEX`,
+             *     where INDEX is its replica number.
+             */
             replicas: {
                 [key: string]: components["schemas"]["AllocationRow"];
             };
-            /** @description The job's status; the allocations are in `replicas`. */
+            /**
+             * @description The job's status. Its allocations are not included here, but in this view's field
+             *     `replicas`.
+             */
             status: components["schemas"]["JobStatus"];
             /** @description The resource usage of the replicas, by allocation. */
             used: {
                 [key: string]: components["schemas"]["Used"];
             };
         };
-        /** @description The copy of a named volume that replicas of a job have. */
+        /** @description The copy of a named volume that replicas of a job use. A copy is the volume's data on one node. */
         JobVolume: {
             last_backup_at?: components["schemas"]["Time"] | null;
-            /** @description The node that keeps the copy from before a move, while the job does not come up after it. */
+            /**
+             * @description The node from which the volume was moved, and which still has the old copy. Present only
+             *     while the job fails to come up after that move.
+             */
             moved_from?: string | null;
-            /** @description The volume's name in the engine. */
+            /** @description The volume's name in the container engine, such as Docker. */
             name: string;
             /** @description The volume's node. */
             node: string;
@@ -2539,15 +3046,15 @@ export interface components {
                 [key: string]: components["schemas"]["JobLine"];
             };
         };
-        /** @description A new join token. */
+        /** @description A new join token: the secret with which a new host joins the cluster. */
         JoinTokenCreated: {
             /** @description The time when the token expires. */
             expires_at: components["schemas"]["Time"];
             /** @description The role of the hosts that join with the token. */
             role: string;
-            /** @description gRPC addresses of the servers, for `--join`. */
+            /** @description The gRPC addresses of the servers, to pass to `--join` on the host that joins. */
             servers: string[];
-            /** @description The token, which only this reply has. */
+            /** @description The join token itself. It is returned only this once. */
             token: string;
             /**
              * Format: int32
@@ -2555,7 +3062,7 @@ export interface components {
              */
             uses?: number | null;
         };
-        /** @description A request to create a join token. */
+        /** @description A request to create a join token: the secret with which a new host joins the cluster. */
         JoinTokenRequest: {
             /** @description The role of the hosts that join with the token: `server`, `agent` or `proxy`. */
             role: string;
@@ -2569,16 +3076,22 @@ export interface components {
              */
             uses?: number | null;
         };
-        /** @description The ledger of a run. */
+        /**
+         * @description The ledger of a workflow's run: a hash-chained log of what has happened in the run, and who
+         *     caused it.
+         */
         Ledger: {
             /** @description The entries, oldest first. */
             entries: components["schemas"]["LedgerRow"][];
             /** @description The hash of the last entry, which covers all before it. */
             hash: string;
-            /** @description The server that answers. */
+            /** @description The name of the server that sent this response. */
             server: string;
         };
-        /** @description An entry of a ledger. */
+        /**
+         * @description An entry in the ledger of a workflow's run, which is the hash-chained log of what has happened
+         *     in the run.
+         */
         LedgerRow: {
             /** @description The time of the entry. */
             at: components["schemas"]["Time"];
@@ -2588,18 +3101,25 @@ export interface components {
             hash: string;
             /** @description A stable code for `text`, if it has one. */
             reason_code?: string | null;
-            /** @description The step, with its cell; empty: the whole run. */
+            /**
+             * @description The step that the entry is about, with the number of its matrix cell if it has one; absent
+             *     if the entry is about the whole run.
+             */
             step?: string;
             /** @description Details; may be empty. */
             text?: string;
             /** @description The kind of the entry: what happened, in one word. */
             what: string;
         };
-        /** @description A message of a live view. */
+        /**
+         * @description A WebSocket message of a live view, which keeps the data of one page of the web console up to
+         *     date.
+         */
         LiveMessage: {
             /**
-             * @description The whole view: first, and after a client has fallen behind. If there is none, an object whose
-             *     `problem` says why.
+             * @description The complete data of the view. It is sent as the first message, and again if the client has
+             *     fallen behind. If the view can't be provided, this is an object whose field `problem` says
+             *     why.
              */
             whole: Record<string, never>;
         } | {
@@ -2607,23 +3127,29 @@ export interface components {
             change: Record<string, never>;
         };
         /**
-         * @description A log line, sent as one line of `application/x-ndjson`. The output of an allocation that can't be
-         *     read, or not to its end, ends with a line that contains `error` instead of text. If its log no
-         *     longer exists, that line comes after those that the servers keep of its end, without `at` and
-         *     `stream`.
+         * @description A line of a task's output, sent as one line of `application/x-ndjson`. If the output of an
+         *     allocation can't be read completely, its last line has `error` instead of text. If the
+         *     allocation's log no longer exists, the servers first send the last lines that they have kept of
+         *     it, without `at` and `stream`, and then the line with `error`.
          */
         LogLine: {
             /** @description The line's timestamp: RFC 3339 with nanoseconds. */
             at?: string;
-            /** @description Whether the line is near a match, and does not match itself; only with `before` or `after`. */
+            /**
+             * @description Whether the line does not match the search itself, and is sent only as context of a nearby
+             *     match. This occurs only if the request asked for context lines with `before` or `after`.
+             */
             context?: boolean;
-            /** @description Why the stream ends. */
+            /** @description The reason why the allocation's output can't be read any further. Absent on ordinary lines. */
             error?: string | null;
-            /** @description Whether lines of the same task were skipped before this one; only with `before` or `after`. */
+            /**
+             * @description Whether lines of the same task were skipped between the previous line and this one. This
+             *     occurs only if the request asked for context lines with `before` or `after`.
+             */
             gap?: boolean;
             /**
-             * @description Whether the output no longer exists, so that another attempt does not help; only with `note`
-             *     or `error`.
+             * @description Whether the requested output no longer exists, so that repeating the request does not help.
+             *     Set only on a line that has a `note` or an `error` instead of output.
              */
             gone?: boolean;
             /** @description The allocation. */
@@ -2640,15 +3166,18 @@ export interface components {
             /** @description The text without its line ending; invalid UTF-8 is replaced. */
             line?: string;
             /**
-             * @description Whether the line has more than 64 KiB, and continues in the next one of the same task and
-             *     stream.
+             * @description Whether the text was split because it is longer than 64 KiB. If true, it continues in the
+             *     next log line of the same task and stream.
              */
             more?: boolean;
             /** @description The node. */
             node?: string;
             /** @description A notice instead of output, for example that the replica is unreachable for now. */
             note?: string | null;
-            /** @description The lines that were left out, `earlier` or `later` ones; only with `note`. */
+            /**
+             * @description Which lines were left out of the result: `earlier` or `later` ones. Present only on a line
+             *     that has a notice in `note` instead of output.
+             */
             omitted?: string | null;
             /** @description The project. */
             project?: string;
@@ -2659,7 +3188,10 @@ export interface components {
         };
         /** @description A request to finish a login. */
         LoginAnswer: {
-            /** @description The query with which the browser came back, without `?`. */
+            /**
+             * @description The query string of the URL to which the identity provider redirected the browser, without
+             *     the leading `?`.
+             */
             answer: string;
             /** @description The issuer, as in the request that began the login. */
             issuer: string;
@@ -2672,42 +3204,50 @@ export interface components {
         LoginBegun: {
             /** @description A secret that the client keeps until it finishes the login. */
             ticket: string;
-            /** @description The issuer's page, for a browser. */
+            /** @description The URL of the identity provider's login page, which the user opens in a browser. */
             url: string;
         };
-        /** @description The issuers that users can log in with. */
+        /** @description The issuers (OpenID Connect providers) that users can log in with. */
         LoginChoices: {
-            /** @description Whether this server has `/v1/login/device`. */
+            /** @description Whether this server supports logins by the OAuth device flow, at `/v1/login/device`. */
             device_flow?: boolean;
             /** @description The names of the issuers. */
             issuers: string[];
         };
         /** @description A login that has succeeded. */
         LoginFinished: components["schemas"]["TokenCreated"] & {
-            /** @description The reason why the login may lack groups that the user has. */
+            /** @description A warning that the login's token may lack some of the user's groups, with the reason. */
             warning?: string | null;
         };
         /** @description A request to begin a login. */
         LoginRequest: {
-            /** @description The issuer. */
+            /** @description The name of the issuer (OpenID Connect provider) to log in with. */
             issuer: string;
             /** @description The URL to which the issuer redirects the browser. */
             redirect_uri: string;
         };
         /**
-         * @description How a move back ends whose outcome the cluster has lost.
+         * @description Which data to keep if a volume was being moved back to a node that still had its outdated data,
+         *     and the cluster has lost the outcome of that move. `finish` replaces the outdated data with the
+         *     moved data; `cancel` keeps the outdated data, and deletes the moved data.
          * @enum {string}
          */
         LostMoveEnd: "finish" | "cancel";
-        /** @description A page, or with `search` a section that was found. */
+        /**
+         * @description A page of orch's manual. If the request has the parameter `search`, each row is instead a
+         *     section of a page that matches the search.
+         */
         ManualRow: {
             /** @description Other names of the page. */
             aliases?: string[];
-            /** @description The page's name, as `orch help` takes it. */
+            /** @description The page's name, which you can pass to the command `orch help`. */
             page: string;
-            /** @description The part of the manual that has the page. */
+            /**
+             * @description The title of the group of pages to which this page belongs in the manual's table of
+             *     contents.
+             */
             part?: string;
-            /** @description The section's heading. */
+            /** @description In the result of a search, the heading of the section that was found. */
             section?: string | null;
             /** @description The page's one-sentence summary. */
             summary: string;
@@ -2716,18 +3256,25 @@ export interface components {
         };
         /** @description The connections from the replicas of a job to one destination. */
         MapConnection: {
-            /** @description The connecting job, or `(proxy)` for clients of proxies that are not known to be a job. */
+            /**
+             * @description The job that opens the connections. It is the placeholder `(proxy)` for connections that
+             *     come through a proxy from clients that are not known to be a job.
+             */
             job: string;
             /**
              * Format: int64
              * @description Number of established connections.
              */
             open: number;
-            /** @description The project of the connecting job; empty for `(proxy)`. */
+            /**
+             * @description The project of the job that opens the connections. Empty if `job` is the placeholder
+             *     `(proxy)`.
+             */
             project: string;
             /**
              * Format: int64
-             * @description Number of connections that were closed in the last minute; a lower bound for busy replicas.
+             * @description The number of connections that were closed in the last minute. For busy replicas, the true
+             *     number may be higher.
              */
             recent?: number;
             /**
@@ -2743,7 +3290,7 @@ export interface components {
             /** @description Whether some of the connections pass through a proxy. */
             via_proxy?: boolean;
         };
-        /** @description A replica on the map. */
+        /** @description A replica on the web console's map of the cluster. */
         MapDot: {
             /**
              * Format: int32
@@ -2763,7 +3310,7 @@ export interface components {
              */
             version: number;
         };
-        /** @description A node on the map. */
+        /** @description A node on the web console's map of the cluster. */
         MapHost: {
             /**
              * Format: int64
@@ -2811,7 +3358,7 @@ export interface components {
         };
         /** @description The nodes, replicas and connections at one point in time. */
         MapReply: {
-            /** @description The time of the sample; one is taken every 15 seconds. */
+            /** @description The time of the sample that this map shows. The cluster is sampled every 15 seconds. */
             at: components["schemas"]["Time"];
             /** @description Open and recent connections between jobs. */
             connections: components["schemas"]["MapConnection"][];
@@ -2826,7 +3373,10 @@ export interface components {
         MapView: {
             /** @description Open connections between jobs. */
             connections: components["schemas"]["MapConnection"][];
-            /** @description The replicas, by `PROJECT/JOB` and allocation. */
+            /**
+             * @description The replicas of each job. The outer key is `PROJECT/JOB`, and the inner key is the
+             *     allocation ID.
+             */
             jobs: {
                 [key: string]: {
                     [key: string]: components["schemas"]["MapDot"];
@@ -2838,14 +3388,23 @@ export interface components {
             };
             /** @description Whether replicas of the largest jobs are left out, because there are too many. */
             truncated?: boolean;
-            /** @description The jobs with an ongoing incident, as `PROJECT/JOB`. */
+            /**
+             * @description The jobs, as `PROJECT/JOB`, that have an ongoing incident: their tasks have failed within
+             *     the last 15 minutes.
+             */
             unstable: string[];
         };
-        /** @description Warnings about the use of Marathon's API. */
+        /** @description Warnings about how orch's Marathon-compatible API is being used. */
         MarathonStatus: {
-            /** @description Callers without a token in the last day, the latest first; needs `read:server`. */
+            /**
+             * @description The callers that used the Marathon-compatible API without a token in the last day, the
+             *     latest first. Seeing them requires the permission `read:server`.
+             */
             anonymous: components["schemas"]["AnonymousCaller"][];
-            /** @description Jobs with fields of their app or pod that are not honoured, as `orch status` takes them. */
+            /**
+             * @description The jobs whose Marathon app or pod definition has fields that orch does not apply as they
+             *     were sent. Each is named in the form that the command `orch status` accepts.
+             */
             unmet: string[];
         };
         /** @description The result of a change to several messages. */
@@ -2856,16 +3415,17 @@ export interface components {
              */
             count: number;
         };
-        /** @description The cluster's limit for messages, in bytes. */
+        /** @description The cluster-wide limit for the size of the messages in all topics (message queues), in bytes. */
         MessageLimitRow: {
             /**
              * Format: int64
-             * @description The use from which a project gets only its share.
+             * @description The total usage in bytes from which the cluster counts as nearly full. From then on, a
+             *     project can add messages only while it uses less than `share`.
              */
             nearly_full: number;
             /**
              * Format: int64
-             * @description The share of each project.
+             * @description The bytes that each project may use even when the cluster is nearly full.
              */
             share: number;
             /**
@@ -2879,7 +3439,10 @@ export interface components {
              */
             used: number;
         };
-        /** @description A new limit of the cluster for messages. */
+        /**
+         * @description A request to change the cluster-wide limit for the size of the messages in all topics (message
+         *     queues).
+         */
         MessageLimitSettings: {
             /** @description The new limit, for example `2Gi`. A lower one removes no message. */
             size: string;
@@ -2890,11 +3453,14 @@ export interface components {
             items: components["schemas"]["MessageRow"][];
             /**
              * Format: int64
-             * @description The `from` of the next request.
+             * @description The sequence number to pass as the parameter `from` in order to read the following messages.
              */
             next: number;
         };
-        /** @description A stored message. */
+        /**
+         * @description A message that is stored in a topic. It is a dead letter if a subscription has stopped
+         *     delivering it, because no consumer processed it.
+         */
         MessageRow: {
             /** @description The time when the message was published. */
             at: components["schemas"]["Time"];
@@ -2902,7 +3468,11 @@ export interface components {
             body?: string | null;
             /** @description The body in Base64, if it is not UTF-8. */
             body_base64?: string | null;
-            /** @description The cause of a dead letter: `timeout`, `nack` or `term`. */
+            /**
+             * @description Why the message became a dead letter: `timeout` (its last delivery was not acknowledged in
+             *     time), `nack` (the consumer rejected its last delivery) or `term` (the consumer asked for no
+             *     further deliveries).
+             */
             cause?: string | null;
             /**
              * Format: int32
@@ -2915,13 +3485,19 @@ export interface components {
             headers: {
                 [key: string]: string[];
             };
-            /** @description The message's ID. */
+            /** @description The ID that the publisher gave the message for deduplication. */
             id?: string | null;
-            /** @description The message's key. */
+            /**
+             * @description The message's ordering key: messages with the same key are delivered one at a time, in
+             *     order.
+             */
             key?: string | null;
-            /** @description The consumer's text for a dead letter. */
+            /** @description For a dead letter, the explanation that the consumer gave when it rejected the message. */
             reason?: string | null;
-            /** @description The receipt of a delivery, which identifies it to `settle`. */
+            /**
+             * @description An identifier of this delivery. The consumer sends it back in a `settle` request, to
+             *     acknowledge or reject the message.
+             */
             receipt?: string | null;
             /**
              * Format: int64
@@ -2932,11 +3508,17 @@ export interface components {
             subject: string;
         };
         /**
-         * @description The phase of an import or a migration of ZooKeeper data.
+         * @description The phase of an import or a live migration of ZooKeeper data to orch. `following`: orch
+         *     applies the ensemble's new transactions as they happen. `cut_over`: the copied tree has
+         *     replaced the one that orch serves to clients. `rolled_back`: clients have returned to the
+         *     ensemble.
          * @enum {string}
          */
         MigrationPhase: "copying" | "catching_up" | "following" | "cut_over" | "stopped" | "finished" | "rolled_back" | "aborted";
-        /** @description The volumes and jobs that a move takes along. */
+        /**
+         * @description The plan for moving a volume to another node, with all the volumes and jobs that have to move
+         *     with it.
+         */
         MovePlan: {
             /**
              * Format: int64
@@ -2950,43 +3532,62 @@ export interface components {
              * @description The ID of the move; absent in a dry run.
              */
             id?: number | null;
-            /** @description The jobs that are stopped for the last pass, and run on the new node afterwards. */
+            /**
+             * @description The jobs that move. They are stopped while the last changes of the data are copied, and run
+             *     on the new node afterwards.
+             */
             jobs: string[];
-            /** @description Why each named volume and job but the requested one has to move. */
+            /**
+             * @description Explanations of why the jobs and the other named volumes have to move together with the
+             *     requested volume.
+             */
             reasons?: string[];
             /** @description The new node. */
             to: string;
-            /** @description The requested volume and the named ones; in a dry run, also all anonymous ones. */
+            /**
+             * @description The volumes that move: the requested volume, and the other named volumes of the jobs that
+             *     move. A dry run also lists their anonymous volumes.
+             */
             volumes: components["schemas"]["PlannedVolume"][];
             /** @description Warnings about what stays behind, or delays the move. */
             warnings: string[];
         };
-        /** @description A request to move a volume, with all that has to stay with it. */
+        /**
+         * @description A request to move a volume's data to another node. The jobs that use the volume move too, with
+         *     their other volumes and the jobs that must run on the same node.
+         */
         MoveRequest: {
             /** @description The bandwidth limit in bytes a second, for example `20Mi` [default: no limit]. */
             bandwidth?: string | null;
-            /** @description Whether to only check the move, measure the volumes and estimate the pause. */
+            /**
+             * @description Whether to change nothing, and only check that the move is possible, measure the volumes,
+             *     and estimate how long their jobs would be stopped.
+             */
             dry_run?: boolean;
             /** @description The node that has the volume. */
             from: string;
             /**
-             * @description Whether to write into the outdated copies on the new node. That needs no space beside them,
-             *     but they are lost if the move fails.
+             * @description Whether to write directly into the outdated data that an earlier move of these volumes left
+             *     on the new node. That saves the disk space for a second copy, but the outdated data is lost
+             *     if the move fails.
              */
             overwrite?: boolean;
             /**
-             * @description Whether the volume of processes is meant, if containers have one of the same name on the
-             *     node.
+             * @description Whether the request is about the volume for tasks that run as host processes. Needed only if
+             *     the node also has a container volume of the same name.
              */
             process?: boolean;
             /** @description The new node. */
             to: string;
         };
-        /** @description The move of a replica to another node. It stops only after its replacement is ready. */
+        /**
+         * @description The move of a replica to another node. The replica's old allocation stops only after its
+         *     replacement is ready.
+         */
         MoveRow: {
             /** @description The replica's current node. */
             from: string;
-            /** @description The allocation. */
+            /** @description The ID of the replica's current allocation. */
             id: string;
             /**
              * Format: int32
@@ -2999,39 +3600,57 @@ export interface components {
             project: string;
             /** @description The replica's new node. */
             to: string;
-            /** @description The reason. */
+            /** @description The reason for the move, in words. */
             why: string;
         };
-        /** @description A change of a name that a project owns. */
+        /**
+         * @description A request to change which project owns, or may use, a host name, URL path, volume, network or
+         *     job.
+         */
         NameRequest: {
-            /** @description The change: `claim`, `release`, `share` or `unshare`. */
+            /**
+             * @description The change: `claim` makes the project the name's owner, `release` ends its ownership,
+             *     `share` lets another project use the name, and `unshare` ends that.
+             */
             action: string;
             /** @description The kind of the name. */
             kind: components["schemas"]["OwnedNameKind"];
             /** @description The name. */
             name: string;
-            /** @description The other project, or `*` for all; only for `share` and `unshare`. */
+            /**
+             * @description The project with which to share the name or to stop sharing it, or `*` for all projects. It
+             *     applies only to the actions `share` and `unshare`.
+             */
             with?: string | null;
         };
-        /** @description A host name, path, volume or network with its owner. */
+        /**
+         * @description A name that only one project can own: a host name, a URL path, a volume or a network, or a job
+         *     that is shared. Other projects can use the name only if its owner shares it with them.
+         */
         NameRow: {
             /** @description The kind of the name. */
             kind: components["schemas"]["OwnedNameKind"];
             /** @description The name. */
             name: string;
-            /** @description The project that owns the name; empty after a release. */
+            /**
+             * @description The project that owns the name. Empty if the owner has released the name, so that no project
+             *     owns it.
+             */
             owner: string;
             /**
-             * @description The other projects that may use the name; `*` for all. Empty for a project that is not the
-             *     owner.
+             * @description The other projects that may use the name, or `*` for all projects. Only the owner sees this
+             *     list: it is empty in the status of any other project.
              */
             shared_with: string[];
         };
-        /** @description An allocation on a cluster network. */
+        /** @description An allocation on a cluster network, which is an overlay network across nodes. */
         NetworkMemberRow: {
-            /** @description The allocation's address on all its cluster networks. */
+            /**
+             * @description The allocation's IP address. It has the same address on all cluster networks that it has
+             *     joined.
+             */
             address: string;
-            /** @description The allocation's further names. */
+            /** @description The further DNS names of the allocation on this network, besides the name of its job. */
             aliases: string[];
             /** @description The allocation's ID. */
             allocation: string;
@@ -3047,9 +3666,15 @@ export interface components {
              */
             replica: number;
         };
-        /** @description A network with `scope: cluster`. */
+        /**
+         * @description A cluster network: an overlay network across nodes, which job files declare with
+         *     `scope: cluster`. The allocations on it are its members.
+         */
         NetworkRow: {
-            /** @description The jobs that the network's members admit, as `PROJECT/JOB`. */
+            /**
+             * @description The jobs from outside the network that may connect to its members, as `PROJECT/JOB`. Members
+             *     name them under `allow` in their job files.
+             */
             allow: string[];
             /** @description The allocations on the network, by address. */
             members: components["schemas"]["NetworkMemberRow"][];
@@ -3057,12 +3682,18 @@ export interface components {
             name: string;
             /** @description The owning project. */
             project: string;
-            /** @description The service addresses of jobs and of their replicas. */
+            /**
+             * @description The network's service addresses: stable IP addresses that each lead to the ready replicas of
+             *     a job, or to one particular replica.
+             */
             services?: components["schemas"]["NetworkServiceRow"][];
             /** @description Warnings about what needs attention. */
             warnings: string[];
         };
-        /** @description An address that stays, and leads to the ready replicas of a job. */
+        /**
+         * @description A service address: a stable IP address on a cluster network (an overlay network across nodes)
+         *     that leads to the ready replicas of a job.
+         */
         NetworkServiceRow: {
             /** @description The address. */
             address: string;
@@ -3072,7 +3703,8 @@ export interface components {
             names: string[];
             /**
              * Format: int32
-             * @description The replica that the address leads to while that is ready; none if it leads to all.
+             * @description If the address belongs to a single replica, that replica's number; the address leads to it
+             *     while it is ready. Null if the address leads to all ready replicas of the job.
              */
             replica?: number | null;
         };
@@ -3111,7 +3743,8 @@ export interface components {
              */
             key: string | null;
             /**
-             * @description One of the topic's subjects [default: its first].
+             * @description The message's subject (its address, as in NATS), which must be one of the topic's subjects
+             *     [default: the topic's first subject].
              * @default null
              */
             subject: string | null;
@@ -3146,7 +3779,10 @@ export interface components {
             class: string;
             /** @description Whether new work may be placed on the node. */
             eligible: boolean;
-            /** @description The ID of the data directory of the node's agent, as 16 hexadecimal digits. */
+            /**
+             * @description The ID that is stored in the data directory of the node's agent, and identifies that
+             *     directory, as 16 hexadecimal digits.
+             */
             id: string;
             last_heard?: components["schemas"]["Time"] | null;
             /** @description The node's name, chosen by the operator. */
@@ -3170,21 +3806,26 @@ export interface components {
             version: string;
         };
         /**
-         * @description The state of a node.
+         * @description The state of a node. `ready`: its agent is connected. `probation`: it gets no new replicas
+         *     for a while, because it was lost too often or tasks failed to start on it. `degraded`: its
+         *     host has a fault, such as a nearly full disk. `draining`: its replicas are being moved away.
+         *     `suspect`: heartbeats are missing. `lost`: they have been missing for longer than the node
+         *     timeout. `left`: its agent has stopped all tasks and signed off.
          * @enum {string}
          */
         NodeRowState: "ready" | "probation" | "degraded" | "draining" | "suspect" | "lost" | "left";
         /** @description The details of a node. */
         NodeStatus: components["schemas"]["NodeRow"] & {
             /**
-             * @description The names of the capabilities of the node's agent; absent for releases up to 0.4, and below
-             *     format 5.
+             * @description The names of the features that the node's agent supports. Absent for agents up to version
+             *     0.4, and while the cluster uses a log format older than 5.
              */
             capabilities?: string[] | null;
             drain?: components["schemas"]["DrainRow"] | null;
             /**
-             * @description The anonymous volumes that a drain without `move_volumes` leaves behind, or would, and the
-             *     services whose image may change with their move.
+             * @description Warnings about draining this node. They name the anonymous volumes that stay behind unless
+             *     the drain is requested with `move_volumes`, and the services that may get a different image
+             *     when they move to another node.
              */
             drain_warnings?: string[];
             /** @description The node's allocations that have not ended. */
@@ -3199,7 +3840,7 @@ export interface components {
         NodeUsage: {
             /**
              * Format: int32
-             * @description Running containers and processes of orch.
+             * @description The number of containers and processes that orch is running on the node.
              */
             containers_running: number;
             /**
@@ -3238,7 +3879,10 @@ export interface components {
             replicas: {
                 [key: string]: components["schemas"]["AllocationRow"];
             };
-            /** @description The node's status; its allocations are in `replicas`. */
+            /**
+             * @description The node's status. Its allocations are not included here, but in this view's field
+             *     `replicas`.
+             */
             status: components["schemas"]["NodeStatus"];
             /** @description The resource usage of the replicas, by allocation. */
             used: {
@@ -3262,17 +3906,21 @@ export interface components {
             text: string;
         };
         /**
-         * @description An agent's error, by the `code` of the problem that a waiting request gets for it.
+         * @description The error with which a node's agent has answered an operation on volumes. A request that
+         *     waits for the operation gets the same value as `code` in its error response.
          * @enum {string}
          */
         OperationErrorCode: "not_found" | "agent_refused" | "agent_failed";
-        /** @description A restore, upload, removal or recovery that is in progress, or has ended lately. */
+        /**
+         * @description An operation on volumes that is in progress or has ended recently: a restore from a backup, an
+         *     upload of a file, a removal, or a recovery of missing data.
+         */
         OperationRow: {
             /** @description The caller that has requested it. */
             by: string;
             /**
              * Format: int64
-             * @description Bytes that it has written.
+             * @description The bytes that the operation has written so far.
              */
             done_bytes: number;
             /** @description Whether the operation has ended. */
@@ -3291,20 +3939,26 @@ export interface components {
             message: string;
             /** @description The node whose volumes it changes. */
             node: string;
-            /** @description Whether the operation waits for that node, which is lost. */
+            /** @description Whether the operation is waiting because its node is lost. */
             node_lost?: boolean;
             /** @description The operation's project. */
             project: string;
             /** @description The time when the operation began. */
             started_at: components["schemas"]["Time"];
-            /** @description The operation's state. Only `done` is a success, and only without `unread` paths. */
+            /**
+             * @description The operation's state. It has fully succeeded only if the state is `done` and none of its
+             *     volumes lists unreadable paths in `unread`.
+             */
             status: components["schemas"]["OperationState"];
             /**
              * Format: int64
-             * @description Bytes that it has to write; absent if that is not known.
+             * @description The total bytes that the operation has to write; absent if that is not known.
              */
             total_bytes?: number | null;
-            /** @description The operation's volumes. Jobs get all of them or none. */
+            /**
+             * @description The volumes that the operation changes. They become available to jobs all together or not at
+             *     all.
+             */
             volumes: components["schemas"]["OperationVolumeRow"][];
         };
         /**
@@ -3312,29 +3966,33 @@ export interface components {
          * @enum {string}
          */
         OperationState: "running" | "stopping" | "done" | "failed" | "cancelled";
-        /** @description A volume of an operation. */
+        /** @description A volume that an operation (a restore, upload, removal or recovery) works on. */
         OperationVolumeRow: {
             /** @description Whether the operation may have changed the volume before it failed or was cancelled. */
             in_doubt?: boolean;
-            /** @description The volume's name in the engine. */
+            /** @description The volume's name in the container engine, such as Docker. */
             name: string;
-            /** @description Where its data comes from, in words; absent in an upload or a removal. */
+            /** @description Where the volume's new data comes from, in words; absent for an upload or a removal. */
             source?: string | null;
-            /** @description The first of the paths that could not be read from a damaged snapshot. */
+            /** @description The first few paths that could not be restored, because the backup snapshot is damaged. */
             unread?: string[];
             /**
              * Format: int64
-             * @description The number of all those paths.
+             * @description The total number of paths that could not be restored, because the backup snapshot is
+             *     damaged.
              */
             unread_count?: number;
         };
         /** @description The cluster at a glance. */
         Overview: {
-            /** @description Firing alerts, the most urgent first by key, at most 50. Empty without the permission read:alert. */
+            /**
+             * @description The firing alerts, at most 50. Sorting the keys puts the most urgent alert first. Empty if
+             *     the caller lacks the permission read:alert.
+             */
             alerts: {
                 [key: string]: components["schemas"]["AlertRow"];
             };
-            /** @description The problems that need attention, the most urgent first by key. */
+            /** @description The problems that need attention. Sorting the keys puts the most urgent problem first. */
             attention: {
                 [key: string]: components["schemas"]["Attention"];
             };
@@ -3348,7 +4006,10 @@ export interface components {
              * @description Number of imports from ZooKeeper in progress.
              */
             imports: number;
-            /** @description The newest incidents of the last 24 hours, at most 50. */
+            /**
+             * @description The newest incidents of the last 24 hours, at most 50. An incident is a series of failures
+             *     of one job's tasks.
+             */
             incidents: {
                 [key: string]: components["schemas"]["IncidentRow"];
             };
@@ -3364,7 +4025,7 @@ export interface components {
             };
             /** @description The server that answers. */
             server: string;
-            /** @description Members of the cluster. Empty without the permission read:server. */
+            /** @description The servers of the cluster. Empty if the caller lacks the permission read:server. */
             servers: {
                 [key: string]: components["schemas"]["ServerRow"];
             };
@@ -3372,7 +4033,9 @@ export interface components {
             version: string;
         };
         /**
-         * @description The kind of a name that a project can own.
+         * @description The kind of a name that a project can own or share with other projects: a host name
+         *     (`host`), a URL path that is exposed without a host name (`path`), a named volume, a
+         *     network, or a job.
          * @enum {string}
          */
         OwnedNameKind: "host" | "path" | "volume" | "network" | "job";
@@ -3383,8 +4046,8 @@ export interface components {
                 /** @description The time since which the alert's condition holds. */
                 active_since: components["schemas"]["Time"];
                 /**
-                 * @description The alert's annotations, as of its last change of state. Built-in rules say what to do in
-                 *     `action` and `command`.
+                 * @description The alert's annotations, as of its last change of state. For a built-in rule, the
+                 *     annotations `action` and `command` say what to do about the alert.
                  */
                 annotations: {
                     [key: string]: string;
@@ -3400,26 +4063,35 @@ export interface components {
                 };
                 /** @description The name of the alert's rule. */
                 name: string;
-                /** @description The project that sees the alert; null: it concerns the cluster. */
+                /** @description The project to which the alert belongs. Null if the alert concerns the cluster as a whole. */
                 project?: string | null;
                 resolved_at?: components["schemas"]["Time"] | null;
-                /** @description The label `severity`. */
+                /** @description The value of the alert's label `severity`, for example `warning`. */
                 severity: string;
                 /**
                  * Format: int64
-                 * @description The silence that holds back the alert's notifications.
+                 * @description The ID of the silence that mutes the alert's notifications, if there is one.
                  */
                 silence?: number | null;
-                /** @description The alert's state; `resolved` occurs only in a test. */
+                /**
+                 * @description The alert's state. `resolved` occurs only in the result of testing a rule file against past
+                 *     metrics.
+                 */
                 state: components["schemas"]["AlertState"];
-                /** @description The annotation `summary`, `description` or `message`, or else the alert's labels. */
+                /**
+                 * @description A short text about the alert: the first of its annotations `summary`, `description` and
+                 *     `message` that exists. If it has none of them, its labels as text.
+                 */
                 summary: string;
                 /** @description The reason why the alert's notifications are held back; empty if they are not. */
                 suppressed: string;
-                /** @description The value at the alert's last change of state; empty for a built-in rule. */
+                /**
+                 * @description The value of the rule's PromQL expression at the alert's last change of state. Empty for a
+                 *     built-in rule.
+                 */
                 value: string;
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
@@ -3435,7 +4107,7 @@ export interface components {
                 expr: string;
                 /** @description The rule's file; empty for a built-in rule. */
                 file: string;
-                /** @description How long the condition must hold, for example `5m`. */
+                /** @description How long the rule's condition must hold before its alert fires, for example `5m`. */
                 for: string;
                 /** @description The rule's group; empty for a built-in rule. */
                 group: string;
@@ -3447,7 +4119,10 @@ export interface components {
                 };
                 /** @description The reason why the rule fails; empty if it does not. */
                 last_error: string;
-                /** @description The name of the rule's alerts, or of the series that it records. */
+                /**
+                 * @description The name of the alerts that the rule raises. For a recording rule, the name of the metric
+                 *     series that it records.
+                 */
                 name: string;
                 /** @description The project of the rule's file; null for the cluster's rules and built-in ones. */
                 project?: string | null;
@@ -3456,7 +4131,7 @@ export interface components {
                 /** @description The rule's type: `builtin`, `alerting` or `recording`. */
                 type: string;
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
@@ -3465,9 +4140,15 @@ export interface components {
             items: {
                 /** @description The node's address, at which the allocation's ports are published. */
                 address?: string | null;
-                /** @description The ID that the container had in Mesos, if it was adopted. */
+                /**
+                 * @description The Mesos task ID of the container, if Mesos started it and orch adopted it while it was
+                 *     running.
+                 */
                 adopted_task_id?: string | null;
-                /** @description The latest check results; empty before the first ones, and without checks. */
+                /**
+                 * @description The latest results of the allocation's health and readiness checks. Empty if the job has no
+                 *     checks, or if they have no results yet.
+                 */
                 checks?: components["schemas"]["CheckRow"][];
                 /** @description The container ID of the allocation's first task, or `pid:N` for a process. */
                 container_id?: string | null;
@@ -3490,19 +4171,28 @@ export interface components {
                 /** @description The allocation's current activity or error, or why it is not placed; may be empty. */
                 message: string;
                 /**
-                 * @description The reason why the allocation moves to another node once its replacement is ready; absent if
-                 *     it does not.
+                 * @description The reason why the replica is being moved to another node. This allocation runs until its
+                 *     replacement there is ready. Absent if the replica is not being moved.
                  */
                 moving?: string | null;
-                /** @description The allocation's own address on cluster networks. */
+                /**
+                 * @description The allocation's own IP address on cluster networks, which are overlay networks across
+                 *     nodes.
+                 */
                 network_address?: string | null;
                 /** @description The node; absent if the replica is not placed. */
                 node?: string | null;
-                /** @description The addresses of ports that are reached at another one than the node's, by name. */
+                /**
+                 * @description For each port that is reached at an address other than the node's, that address, by port
+                 *     name.
+                 */
                 port_addresses?: {
                     [key: string]: string;
                 };
-                /** @description The host port of each named port; the container's, if it is only on cluster networks. */
+                /**
+                 * @description The host port of each port that the job file names, by port name. If the allocation is only
+                 *     on cluster networks (overlay networks across nodes), these are the ports in the container.
+                 */
                 ports: {
                     [key: string]: number;
                 };
@@ -3510,12 +4200,13 @@ export interface components {
                 project: string;
                 /** @description Whether the allocation receives traffic. */
                 ready?: boolean;
-                /** @description A stable code for `message`, if it has one. */
+                /** @description A stable, machine-readable code for the text in `message`, if there is one. */
                 reason_code?: string | null;
                 /**
                  * Format: int32
-                 * @description Restarts and reschedules of the allocation's replica in this version; absent if the same as
-                 *     `restarts`, and once the allocation has ended.
+                 * @description How often the replica was restarted or rescheduled in this version of the job, counted over
+                 *     this allocation and its earlier ones. Absent if that equals `restarts`, which counts only
+                 *     this allocation, or if the allocation has ended.
                  */
                 replica_restarts?: number | null;
                 /**
@@ -3532,7 +4223,7 @@ export interface components {
                  */
                 version: number;
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
@@ -3541,7 +4232,8 @@ export interface components {
             items: {
                 /**
                  * Format: int32
-                 * @description The cell, from 0; absent without a matrix.
+                 * @description The number of the cell (one combination of the step's `matrix` values), from 0. Absent if
+                 *     the step has no matrix.
                  */
                 cell?: number | null;
                 /** @description The reason why the files can't be listed: they are lost, or their servers are unreachable. */
@@ -3550,10 +4242,13 @@ export interface components {
                 files: components["schemas"]["ArtifactFile"][];
                 /** @description The step. */
                 step: string;
-                /** @description Whether there are more files than are listed; the archive has all. */
+                /**
+                 * @description Whether there are more files than `files` lists. A download of the artifacts as a tar
+                 *     archive has all of them.
+                 */
                 truncated: boolean;
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
@@ -3570,19 +4265,28 @@ export interface components {
                 signs: boolean;
                 trusted_until?: components["schemas"]["Time"] | null;
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
         Page_BackupRow: {
             /** @description The rows, in the list's order. */
             items: {
-                /** @description The caller that has last put the backup with its password; none if that is not known. */
+                /**
+                 * @description The backup's author: the last caller that created or replaced the backup and gave the
+                 *     repository's password. Not set if that caller is unknown.
+                 */
                 author?: string | null;
-                /** @description The warnings about other clusters and held snapshots; each is in `warnings` too. */
+                /**
+                 * @description The warnings that another cluster writes to the same repository, or that old snapshots are
+                 *     kept until an operator accepts their expiry. Each is in `warnings` too.
+                 */
                 expiry_warnings?: string[];
                 last_success_at?: components["schemas"]["Time"] | null;
-                /** @description The volumes that have lost most of their data; each is in `warnings` too. */
+                /**
+                 * @description The volumes in which a run has found much less data than in earlier snapshots, which
+                 *     suggests a loss of data. Each also has a message in `warnings`.
+                 */
                 losses?: components["schemas"]["BackupLossRow"][];
                 /** @description The backup's current problem; may be empty. */
                 message: string;
@@ -3601,12 +4305,15 @@ export interface components {
                 settings: components["schemas"]["BackupSettings"];
                 /** @description The backup's state; `pending` before its first run. */
                 status: components["schemas"]["BackupState"];
-                /** @description The copies of volumes that the backup saves, the one with the oldest backup first. */
+                /**
+                 * @description The volumes that the backup saves, with one row for each node that has data of a volume. The
+                 *     row that was last saved longest ago comes first.
+                 */
                 volumes: components["schemas"]["BackupVolumeRow"][];
                 /** @description Warnings about what the backup does not protect. */
                 warnings: string[];
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
@@ -3614,24 +4321,31 @@ export interface components {
             /** @description The rows, in the list's order. */
             items: {
                 again_at?: components["schemas"]["Time"] | null;
-                /** @description The certificate's host names; the first one names it. */
+                /**
+                 * @description The host names that the certificate covers. The first one also serves as the certificate's
+                 *     name.
+                 */
                 hosts: string[];
                 /** @description The authority that has signed the certificate. */
                 issuer?: string | null;
-                /** @description The certificate's origin: `given` by an operator, or issued through `acme`. */
+                /**
+                 * @description Where the certificate comes from: `given` if an operator has supplied it, or `acme` if orch
+                 *     orders it from a certificate authority through the ACME protocol.
+                 */
                 origin: string;
                 /** @description The reason why the certificate authority has not issued the certificate. */
                 problem?: string | null;
                 /**
-                 * @description The state of the certificate, or of the order for a name that has none or whose renewal has
-                 *     begun; `skipped` if none is ordered.
+                 * @description The state of the certificate. If the host name has no certificate yet, or its renewal has
+                 *     begun, this is the state of the request for a new one (the ACME order). It is `skipped` if
+                 *     orch requests no certificate for the name.
                  */
                 state?: components["schemas"]["CertificateState"];
                 valid_until?: components["schemas"]["Time"] | null;
                 /** @description Warnings that need an operator, each with its remedy. */
                 warnings?: string[];
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
@@ -3647,20 +4361,23 @@ export interface components {
                 /** @description The server's name. */
                 server: string;
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
         Page_DeploymentRow: {
             /** @description The rows, in the list's order. */
             items: {
-                /** @description The text of `reason` without the revert, if the deployment was reverted. */
+                /**
+                 * @description If the deployment was reverted, the reason why it failed: the text of `reason` without the
+                 *     part that reports the revert.
+                 */
                 cause?: string | null;
                 /** @description The time of the last change of the deployment's status. */
                 changed_at: components["schemas"]["Time"];
                 /**
-                 * @description The last failure of a failed deployment's replicas, with the end of their output; at most 3.
-                 *     Absent in lists.
+                 * @description If the deployment has failed, the last failure of up to 3 of its replicas, each with its
+                 *     last lines of output. Left out in lists of deployments.
                  */
                 failures?: components["schemas"]["Failure"][];
                 /**
@@ -3673,8 +4390,8 @@ export interface components {
                 /** @description The job's name in its project. */
                 job: string;
                 /**
-                 * @description Whether all canaries or the whole second set are ready, and the deployment is waiting for
-                 *     promotion.
+                 * @description Whether the deployment is waiting to be promoted, because all its canaries are ready, or, in
+                 *     a blue-green deployment, all replicas of the new version.
                  */
                 needs_promotion: boolean;
                 progress?: components["schemas"]["DeploymentProgress"] | null;
@@ -3685,9 +4402,15 @@ export interface components {
                 reason: string;
                 /** @description A stable code for `reason`, if it has one. */
                 reason_code?: string | null;
-                /** @description The deployment that reverts this one. */
+                /**
+                 * @description If this deployment failed and was reverted, the ID of the deployment that returns the job to
+                 *     the earlier version.
+                 */
                 reverted_by?: string | null;
-                /** @description The failed deployment that this one reverts. */
+                /**
+                 * @description If this deployment returns the job to an earlier version after a failed deployment, the ID
+                 *     of the failed deployment.
+                 */
                 reverts?: string | null;
                 /** @description When the version was submitted. */
                 started_at: components["schemas"]["Time"];
@@ -3703,7 +4426,7 @@ export interface components {
                 version: number;
                 waits?: components["schemas"]["DeploymentWait"] | null;
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
@@ -3712,14 +4435,20 @@ export interface components {
             items: {
                 /** @description The job. */
                 job: string;
-                /** @description The exception, as the rest of a sentence that begins with the job. */
+                /**
+                 * @description What the job may keep, in words. The text is written to follow the job's name, with which it
+                 *     forms a sentence.
+                 */
                 keeps: string;
-                /** @description The permission that another job would need for the same; empty for a name. */
+                /**
+                 * @description The permission that would be needed to submit a new job with the same setting. Empty if the
+                 *     exception is the use of a name, such as a host name, that another project owns.
+                 */
                 permission: string;
                 /** @description The job's project. */
                 project: string;
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
@@ -3728,37 +4457,46 @@ export interface components {
             items: {
                 /**
                  * Format: int64
-                 * @description Its compressed size, with the layers that it shares with other images.
+                 * @description The image's compressed size in bytes, including the layers that it shares with other images.
                  */
                 bytes: number;
                 /**
                  * Format: int64
-                 * @description The number of servers that are known to have it.
+                 * @description The number of servers that are known to store the image.
                  */
                 copies: number;
                 /**
                  * Format: int64
-                 * @description The number of servers that should have it.
+                 * @description The number of servers that should store the image.
                  */
                 copies_wanted: number;
-                /** @description The digest of its config; empty if it has expired. */
+                /** @description The digest of the image's configuration (its OCI config). Empty if the image has expired. */
                 digest: string;
-                /** @description Whether the name still stands for it. */
+                /**
+                 * @description Whether the name still refers to this image. It no longer does, for example, after another
+                 *     image was pushed under the same name.
+                 */
                 is_current: boolean;
-                /** @description The jobs whose kept versions or runs use it, as far as the caller may read them. */
+                /**
+                 * @description The jobs that use the image in a version or a workflow run that the cluster still stores.
+                 *     Jobs that the caller may not read are left out.
+                 */
                 jobs: string[];
-                /** @description The name under which it was pushed. */
+                /** @description The name under which the image was pushed. */
                 name: string;
-                /** @description Its platform, for example `linux/amd64`; empty if it has expired. */
+                /** @description The image's platform, for example `linux/amd64`. Empty if the image has expired. */
                 platform: string;
-                /** @description What is wrong with it and the remedy, as the rest of a sentence that begins with its name. */
+                /**
+                 * @description What is wrong with the image, and the remedy. The text is written to follow the image's
+                 *     name, with which it forms a sentence.
+                 */
                 problem?: string | null;
                 /** @description The owning project. */
                 project: string;
                 /** @description The time of the push. */
                 pushed_at: components["schemas"]["Time"];
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
@@ -3774,23 +4512,26 @@ export interface components {
                 kind: components["schemas"]["VolumeWorkKind"];
                 /** @description Its progress, or what it waits for, in words. */
                 message: string;
-                /** @description The node that it writes to; absent for a backup. */
+                /** @description The node on which the work changes volumes; absent for a backup. */
                 node?: string | null;
                 /**
                  * Format: int32
                  * @description The share that is done, from 0 to 100; absent if it is not known.
                  */
                 percent?: number | null;
-                /** @description The `status` of the move, the run or the operation. */
+                /**
+                 * @description The state of the work: the same value as the field `status` of the move, the backup run or
+                 *     the operation.
+                 */
                 phase: string;
                 /** @description The project of the work. */
                 project: string;
                 /** @description The time when it began. */
                 started_at: components["schemas"]["Time"];
-                /** @description The names of its volumes, or that of the backup. */
+                /** @description The names of the affected volumes, or for a run of a backup, the backup's name. */
                 what: string;
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
@@ -3801,12 +4542,15 @@ export interface components {
                 changed_at: components["schemas"]["Time"];
                 /** @description The caller that last wrote the issuer. */
                 changed_by: string;
-                /** @description The issuer's name in subjects. */
+                /**
+                 * @description The issuer's name, which role bindings use as ISSUER in `user:ISSUER/NAME` and
+                 *     `group:ISSUER/NAME`.
+                 */
                 name: string;
                 /** @description The issuer's settings. */
                 settings: components["schemas"]["IssuerSettings"];
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
@@ -3819,8 +4563,9 @@ export interface components {
                 created_at: components["schemas"]["Time"];
                 /**
                  * Format: int32
-                 * @description Desired replicas; for a system job, the number of suitable nodes; for a workflow, the number of
-                 *     runs that have not ended; for a framework, that of such tasks.
+                 * @description The number of replicas that the job should have. For a system job, this is the number of
+                 *     suitable nodes. For a workflow, it is the number of runs that have not ended, and for a
+                 *     Mesos framework the number of its tasks that have not ended.
                  */
                 desired: number;
                 /**
@@ -3838,15 +4583,21 @@ export interface components {
                  * @description Replicas that pass their checks and receive traffic.
                  */
                 healthy: number;
-                /** @description The summary of the job's recent failures, until it has been quiet for a while. */
+                /**
+                 * @description A summary of the job's ongoing incident, which is a series of failures of its tasks. It is
+                 *     no longer reported after 15 minutes without a failure.
+                 */
                 incident?: string | null;
                 /** @description The job's name in its project. */
                 job: string;
-                /** @description Why some replicas are not ready, or else `incident`, in one line; may be empty. */
+                /**
+                 * @description One line that says why some replicas are not ready. If there is no such reason, it has the
+                 *     summary of recent failures that is also in `incident`. May be empty.
+                 */
                 message: string;
                 /**
                  * Format: int64
-                 * @description Kills for memory since the job was created.
+                 * @description The number of out-of-memory kills in the job's tasks since the job was created.
                  */
                 oom_kills?: number;
                 /**
@@ -3858,7 +4609,8 @@ export interface components {
                 project: string;
                 /**
                  * Format: int64
-                 * @description Restarts and reschedules after failures, since the job was created.
+                 * @description How often the job's replicas were restarted or rescheduled after a failure, since the job
+                 *     was created.
                  */
                 restarts?: number;
                 /**
@@ -3885,7 +4637,8 @@ export interface components {
                 type: string;
                 /**
                  * Format: int32
-                 * @description Healthy or exited replicas of the current version.
+                 * @description The number of replicas that have the job's current version, and are healthy or have exited
+                 *     with code 0.
                  */
                 up_to_date: number;
                 /**
@@ -3894,7 +4647,7 @@ export interface components {
                  */
                 version: number;
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
@@ -3917,16 +4670,18 @@ export interface components {
                 deployment?: components["schemas"]["VersionDeployment"] | null;
                 /** @description The images that the version's image names resolved to. */
                 images?: components["schemas"]["PinnedImage"][];
-                /** @description Whether a rollback that names no version goes to this one. */
+                /** @description Whether a rollback would return to this version if the request named no version. */
                 is_rollback_target?: boolean;
                 /**
-                 * @description What speaks against a rollback to it: its release was undone, or its migration may not have
-                 *     run.
+                 * @description Warnings against rolling back to this version: it was part of a release (a submission of
+                 *     several jobs together) that was undone, or its migration (a batch job that must succeed
+                 *     before it starts) may not have run.
                  */
                 rollback_warnings?: string[];
                 /**
                  * Format: int64
-                 * @description The first version that runs identical replicas, if that is another one.
+                 * @description If an earlier version runs exactly the same replicas as this one, for example because the
+                 *     job was only scaled since, the number of the first such version.
                  */
                 same_as?: number | null;
                 /**
@@ -3934,10 +4689,13 @@ export interface components {
                  * @description The version's number, from 1.
                  */
                 version: number;
-                /** @description Whether all replicas of the version were ready once, so that a rollback may choose it. */
+                /**
+                 * @description Whether all replicas of this version were ready at some time. If so, a rollback may choose
+                 *     this version.
+                 */
                 was_healthy?: boolean;
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
@@ -3950,7 +4708,11 @@ export interface components {
                 body?: string | null;
                 /** @description The body in Base64, if it is not UTF-8. */
                 body_base64?: string | null;
-                /** @description The cause of a dead letter: `timeout`, `nack` or `term`. */
+                /**
+                 * @description Why the message became a dead letter: `timeout` (its last delivery was not acknowledged in
+                 *     time), `nack` (the consumer rejected its last delivery) or `term` (the consumer asked for no
+                 *     further deliveries).
+                 */
                 cause?: string | null;
                 /**
                  * Format: int32
@@ -3963,13 +4725,19 @@ export interface components {
                 headers: {
                     [key: string]: string[];
                 };
-                /** @description The message's ID. */
+                /** @description The ID that the publisher gave the message for deduplication. */
                 id?: string | null;
-                /** @description The message's key. */
+                /**
+                 * @description The message's ordering key: messages with the same key are delivered one at a time, in
+                 *     order.
+                 */
                 key?: string | null;
-                /** @description The consumer's text for a dead letter. */
+                /** @description For a dead letter, the explanation that the consumer gave when it rejected the message. */
                 reason?: string | null;
-                /** @description The receipt of a delivery, which identifies it to `settle`. */
+                /**
+                 * @description An identifier of this delivery. The consumer sends it back in a `settle` request, to
+                 *     acknowledge or reject the message.
+                 */
                 receipt?: string | null;
                 /**
                  * Format: int64
@@ -3979,14 +4747,17 @@ export interface components {
                 /** @description The message's subject. */
                 subject: string;
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
         Page_NetworkRow: {
             /** @description The rows, in the list's order. */
             items: {
-                /** @description The jobs that the network's members admit, as `PROJECT/JOB`. */
+                /**
+                 * @description The jobs from outside the network that may connect to its members, as `PROJECT/JOB`. Members
+                 *     name them under `allow` in their job files.
+                 */
                 allow: string[];
                 /** @description The allocations on the network, by address. */
                 members: components["schemas"]["NetworkMemberRow"][];
@@ -3994,12 +4765,15 @@ export interface components {
                 name: string;
                 /** @description The owning project. */
                 project: string;
-                /** @description The service addresses of jobs and of their replicas. */
+                /**
+                 * @description The network's service addresses: stable IP addresses that each lead to the ready replicas of
+                 *     a job, or to one particular replica.
+                 */
                 services?: components["schemas"]["NetworkServiceRow"][];
                 /** @description Warnings about what needs attention. */
                 warnings: string[];
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
@@ -4023,7 +4797,10 @@ export interface components {
                 class: string;
                 /** @description Whether new work may be placed on the node. */
                 eligible: boolean;
-                /** @description The ID of the data directory of the node's agent, as 16 hexadecimal digits. */
+                /**
+                 * @description The ID that is stored in the data directory of the node's agent, and identifies that
+                 *     directory, as 16 hexadecimal digits.
+                 */
                 id: string;
                 last_heard?: components["schemas"]["Time"] | null;
                 /** @description The node's name, chosen by the operator. */
@@ -4046,7 +4823,7 @@ export interface components {
                 /** @description The version of the node's agent. */
                 version: string;
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
@@ -4057,7 +4834,7 @@ export interface components {
                 by: string;
                 /**
                  * Format: int64
-                 * @description Bytes that it has written.
+                 * @description The bytes that the operation has written so far.
                  */
                 done_bytes: number;
                 /** @description Whether the operation has ended. */
@@ -4076,23 +4853,29 @@ export interface components {
                 message: string;
                 /** @description The node whose volumes it changes. */
                 node: string;
-                /** @description Whether the operation waits for that node, which is lost. */
+                /** @description Whether the operation is waiting because its node is lost. */
                 node_lost?: boolean;
                 /** @description The operation's project. */
                 project: string;
                 /** @description The time when the operation began. */
                 started_at: components["schemas"]["Time"];
-                /** @description The operation's state. Only `done` is a success, and only without `unread` paths. */
+                /**
+                 * @description The operation's state. It has fully succeeded only if the state is `done` and none of its
+                 *     volumes lists unreadable paths in `unread`.
+                 */
                 status: components["schemas"]["OperationState"];
                 /**
                  * Format: int64
-                 * @description Bytes that it has to write; absent if that is not known.
+                 * @description The total bytes that the operation has to write; absent if that is not known.
                  */
                 total_bytes?: number | null;
-                /** @description The operation's volumes. Jobs get all of them or none. */
+                /**
+                 * @description The volumes that the operation changes. They become available to jobs all together or not at
+                 *     all.
+                 */
                 volumes: components["schemas"]["OperationVolumeRow"][];
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
@@ -4109,12 +4892,12 @@ export interface components {
                  */
                 round_trip_micros?: number | null;
                 /**
-                 * @description The peer, or the sending node itself for a fault within its host; none if the test could not
-                 *     run.
+                 * @description The node to which the test traffic was sent. It is the sending node itself if the fault is
+                 *     within that node's host. Null if the test could not run.
                  */
                 to?: string | null;
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
@@ -4123,14 +4906,17 @@ export interface components {
             items: {
                 /** @description The policy's name. */
                 policy: string;
-                /** @description The project whose jobs the policy concerns; absent: all. */
+                /** @description The project to whose jobs the policy applies. Absent if it applies to all projects. */
                 project?: string | null;
                 /** @description The policy's rules. */
                 rules: Record<string, never>[];
-                /** @description The scanner that has to allow each image. */
+                /**
+                 * @description The external image scanner that must approve each image of a job, if the policy has one: its
+                 *     `url`, its `timeout`, and in `silent` whether to `allow` or `refuse` if it does not answer.
+                 */
                 scanner?: Record<string, never> | null;
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
@@ -4143,13 +4929,16 @@ export interface components {
                 booting: string[];
                 /** @description The class of the pool's nodes. */
                 class: string;
-                /** @description The time after which a drain is cancelled. */
+                /** @description How long the drain of an unneeded node may take before orch cancels the drain. */
                 drain_timeout: string;
-                /** @description How long work waits before nodes are requested. */
+                /** @description How long replicas must wait for a node before orch requests more nodes. */
                 grow_after: string;
                 /** @description The reason why the pool grows, or does not. */
                 growth: string;
-                /** @description The job that is the pool's provider; absent with a webhook. */
+                /**
+                 * @description The batch job that orch runs to start or stop the pool's hosts. Absent if a webhook does
+                 *     that instead.
+                 */
                 job?: string | null;
                 /** @description The maximum number of nodes. */
                 max: number;
@@ -4159,7 +4948,7 @@ export interface components {
                 name: string;
                 /** @description The nodes that have joined, without those that are stopping. */
                 nodes: string[];
-                /** @description How long a node is not needed before it is drained. */
+                /** @description How long a node must be unneeded before orch drains it to shrink the pool. */
                 shrink_after: string;
                 /** @description The reason why the pool shrinks, or does not. */
                 shrinking: string;
@@ -4167,12 +4956,15 @@ export interface components {
                 state: components["schemas"]["PoolRowState"];
                 /** @description The nodes that the provider is asked to stop. */
                 stopping: string[];
-                /** @description The number of `nodes` and `booting`. */
+                /**
+                 * @description The number of nodes that the pool should have: those that have joined (`nodes`) plus those
+                 *     that are being started (`booting`).
+                 */
                 wanted: number;
                 /** @description Warnings about what needs an operator. */
                 warnings: string[];
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
@@ -4181,17 +4973,30 @@ export interface components {
             items: {
                 /** @description The time when the project was created. */
                 created_at: components["schemas"]["Time"];
-                /** @description The token that created the project; empty if a job, a variable or a token named it first. */
+                /**
+                 * @description The name of the token that created the project. Empty if the project was created implicitly,
+                 *     because a job, a variable or a token referred to it before it existed.
+                 */
                 created_by: string;
-                /** @description The default reservations of tasks, in cores and bytes. */
+                /**
+                 * @description The resources that a task reserves if its job file does not set them, by resource. CPU is in
+                 *     cores, and memory and disk are in bytes.
+                 */
                 defaults: {
                     [key: string]: number;
                 };
                 /** @description The project's purpose; may be empty. */
                 description: string;
-                /** @description Whether other projects stay off the nodes that match `nodes`. */
+                /**
+                 * @description Whether the nodes that match the project's constraints (in `nodes`) are reserved for it, so
+                 *     that jobs of other projects don't run there.
+                 */
                 exclusive: boolean;
-                /** @description Whether the project's processes have their own user, and its named volumes are its own. */
+                /**
+                 * @description Whether the project is isolated on its nodes: tasks that are host processes run as a Unix
+                 *     user of its own, and its named volumes get a prefix that separates them from other
+                 *     projects'.
+                 */
                 isolate: boolean;
                 /** @description The project's labels. */
                 labels: {
@@ -4210,9 +5015,16 @@ export interface components {
                 message: string;
                 /** @description The project's name. */
                 name: string;
-                /** @description The constraints for the project's nodes; its jobs run only on nodes that match all of them. */
+                /**
+                 * @description Placement constraints for all jobs of the project, for example `node.class == gpu`. The jobs
+                 *     run only on nodes that match all of them.
+                 */
                 nodes: string[];
-                /** @description Whether the project's tokens have IDs of their own in Marathon's and Chronos' APIs. */
+                /**
+                 * @description Whether the project has its own namespace of app and job IDs in the APIs that are compatible
+                 *     with Marathon and Chronos. If so, its tokens see only that namespace, and not the one that
+                 *     other projects share.
+                 */
                 own_ids?: boolean;
                 /**
                  * @description The amounts that the project reserves and may reserve: `cpu`, `memory`, `disk`, `gpu`,
@@ -4223,8 +5035,9 @@ export interface components {
                 };
                 /**
                  * Format: double
-                 * @description The largest part of the cluster that the project reserves of any resource, divided by its
-                 *     weight. Of equal priorities, the project with the lowest is served first.
+                 * @description The project's dominant share: the largest fraction of any of the cluster's resources that it
+                 *     reserves, divided by its `weight`. Among replicas of equal priority, those of the project
+                 *     with the lowest share are placed first.
                  */
                 share: number;
                 /** @description The project's state. */
@@ -4238,18 +5051,22 @@ export interface components {
                 waiting: number;
                 /**
                  * Format: int32
-                 * @description The project's weight when projects share capacity beyond their guarantees.
+                 * @description The project's weight when projects compete for capacity beyond their guaranteed resources. A
+                 *     higher weight gives the project a larger share.
                  */
                 weight: number;
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
         Page_PublishRow: {
             /** @description The rows, in the list's order. */
             items: {
-                /** @description Whether the message was dropped for its ID; `seq` is then that of the first one. */
+                /**
+                 * @description Whether the message was dropped because a recent message had the same `id`. If so, `seq` is
+                 *     the sequence number of that earlier message.
+                 */
                 duplicate: boolean;
                 /**
                  * Format: int64
@@ -4257,7 +5074,7 @@ export interface components {
                  */
                 seq: number;
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
@@ -4267,19 +5084,26 @@ export interface components {
                 delivered_at?: components["schemas"]["Time"] | null;
                 /**
                  * Format: int64
-                 * @description The number of resolved alerts that did not fit into the receiver's queue.
+                 * @description The number of notifications about resolved alerts that were discarded because the receiver's
+                 *     queue was full.
                  */
                 dropped: number;
                 /** @description The reason why the receiver is failing. */
                 error?: string | null;
                 failed_at?: components["schemas"]["Time"] | null;
-                /** @description Further conditions in Alertmanager's syntax, for example `severity=~"page|critical"`. */
+                /**
+                 * @description Further conditions on an alert's labels, which it must meet for the receiver to get it. They
+                 *     use Alertmanager's syntax, for example `severity=~"page|critical"`.
+                 */
                 filters?: string[];
                 /** @description The labels by which alerts are grouped. */
                 group_by: string[];
-                /** @description The time between notifications about changes of a group. */
+                /** @description The minimum time between two notifications about changes in the same group of alerts. */
                 group_interval: string;
-                /** @description How long a change waits for others of its group. */
+                /**
+                 * @description How long orch waits after an alert has changed before notifying, so that changes of other
+                 *     alerts in the same group go into the same notification.
+                 */
                 group_wait: string;
                 /** @description The labels that an alert must all have for the receiver to get it. */
                 matchers: {
@@ -4287,11 +5111,13 @@ export interface components {
                 };
                 /** @description The receiver's name. */
                 name: string;
-                /** @description The receiver's project; none: it gets all alerts of the cluster. */
+                /** @description The project whose alerts the receiver gets. Null if it gets all alerts of the cluster. */
                 project?: string | null;
                 /**
                  * Format: int64
-                 * @description The number of alerts whose firing or resolution is not delivered, suppressed ones included.
+                 * @description The number of alerts about which the receiver has not yet been notified that they fire or
+                 *     are resolved. This includes alerts whose notifications are suppressed, for example by a
+                 *     silence.
                  */
                 queued: number;
                 /** @description The time after which a notification is repeated. */
@@ -4300,10 +5126,13 @@ export interface components {
                 state: components["schemas"]["ReceiverState"];
                 /** @description The receiver's type. */
                 type: components["schemas"]["ReceiverType"];
-                /** @description Warnings about conditions that probably don't select what was meant. */
+                /**
+                 * @description Warnings about label conditions in `matchers` or `filters` that probably don't select the
+                 *     intended alerts.
+                 */
                 warnings?: string[];
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
@@ -4312,16 +5141,23 @@ export interface components {
             items: {
                 /** @description The time of the submission. */
                 at: components["schemas"]["Time"];
-                /** @description Whether the failure of one job undoes the others. */
+                /**
+                 * @description Whether the cluster undoes the whole release if one of its jobs fails, by returning the jobs
+                 *     to their earlier definitions.
+                 */
                 atomic: boolean;
-                /** @description The caller that has made it. */
+                /** @description The caller that submitted the release. */
                 by: string;
                 /**
                  * Format: int64
-                 * @description The number of its jobs that are left out, since the caller may not read them.
+                 * @description The number of the release's jobs that this response omits, because the caller may not read
+                 *     them.
                  */
                 hidden: number;
-                /** @description The jobs that it has changed, and the unchanged ones that were not up yet. */
+                /**
+                 * @description The jobs that the release has changed, and the jobs that were submitted unchanged but were
+                 *     not up yet at that time.
+                 */
                 jobs: components["schemas"]["ReleaseJobRow"][];
                 /** @description The reason for the state, in one line; may be empty. */
                 message: string;
@@ -4332,30 +5168,37 @@ export interface components {
                 number: number;
                 /** @description The owning project. */
                 project: string;
-                /** @description The jobs that leave with it. */
+                /** @description The jobs that the release stops instead of deploying. */
                 removals: components["schemas"]["RemovalRow"][];
-                /** @description `deploying` or `blocked` while it is open; then `succeeded`, `failed` or `superseded`. */
+                /**
+                 * @description The release's state: `deploying` or `blocked` until it ends; then `succeeded`, `failed` or
+                 *     `superseded`.
+                 */
                 state: components["schemas"]["ReleaseState"];
                 /**
-                 * @description Why it was not undone, although it is atomic and has failed; of an undo, why a job could not
-                 *     return.
+                 * @description Why this release was not undone automatically, although `atomic` is set and it has failed.
+                 *     If this release is itself an undo: why a job could not return to its earlier definition.
                  */
                 undo_refusal?: string | null;
                 undo_state?: components["schemas"]["ReleaseState"] | null;
                 /**
                  * Format: int64
-                 * @description The number of the release that it undoes.
+                 * @description If this release is an undo, the number of the earlier release that it undoes.
                  */
                 undoes?: number | null;
-                /** @description Whether it is about to be undone, because it is atomic and one of its jobs has failed. */
+                /**
+                 * @description Whether the cluster is about to undo this release, because `atomic` is set and one of its
+                 *     jobs has failed.
+                 */
                 undoing: boolean;
                 /**
                  * Format: int64
-                 * @description The number of its last undo, which may not have succeeded.
+                 * @description The number of the latest release that was made to undo this one. That undo may not have
+                 *     succeeded; `undo_state` has its state.
                  */
                 undone_by?: number | null;
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
@@ -4373,7 +5216,10 @@ export interface components {
                 index: number;
                 /** @description Whether the value is JSON. */
                 json: boolean;
-                /** @description Whether lower layers can't change the variable. */
+                /**
+                 * @description Whether the variable is locked, so that the projects or jobs that inherit it can't override
+                 *     it.
+                 */
                 locked: boolean;
                 /**
                  * Format: int64
@@ -4383,36 +5229,48 @@ export interface components {
                 /** @description The value as text; absent if the variable was deleted. */
                 value?: string | null;
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
         Page_RoleRow: {
             /** @description The rows, in the list's order. */
             items: {
-                /** @description The role's bindings that the caller may see. */
+                /**
+                 * @description The bindings that grant this role to users, groups, tokens and others, as far as the caller
+                 *     may see them.
+                 */
                 bindings: components["schemas"]["BindingRow"][];
-                /** @description Whether the role is one of the four that every cluster has. */
+                /** @description Whether the role is one of the four predefined roles that every cluster has. */
                 built_in: boolean;
                 /** @description The role's name. */
                 name: string;
                 /** @description The permissions of the role, for example `write:job:web-*`. */
                 rules: string[];
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
         Page_RouteRow: {
             /** @description The rows, in the list's order. */
             items: {
-                /** @description The groups of proxies that serve the route, beside the proxies without a group. */
+                /**
+                 * @description The names of the groups of proxies that serve the route. Proxies that belong to no group
+                 *     serve it too.
+                 */
                 groups: string[];
                 /** @description The job. */
                 job: string;
-                /** @description The `mode` of the job file, for example `http`. */
+                /**
+                 * @description How proxies handle the route's traffic: the value of the key `mode` in the job file, for
+                 *     example `http`.
+                 */
                 mode: string;
-                /** @description The places where the port is exposed: a host name with a path, or `port 10000`. */
+                /**
+                 * @description Where clients reach the route on the proxies. Each entry is a host name with a path, or a
+                 *     port of the proxies, written like `port 10000`.
+                 */
                 places: string[];
                 /** @description The port's name. */
                 port: string;
@@ -4430,12 +5288,15 @@ export interface components {
                 ready: number;
                 /** @description The job-file keys of the rules that the route uses, for example `rate_limit`. */
                 rules: string[];
-                /** @description The URLs of the places that have a host name, by place, while a proxy serves them. */
+                /**
+                 * @description A map from each entry of `places` that has a host name to its URL. An entry is present only
+                 *     while a proxy serves it.
+                 */
                 urls?: {
                     [key: string]: string;
                 };
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
@@ -4477,13 +5338,16 @@ export interface components {
                  * @description The number of steps that have ended.
                  */
                 steps_ended: number;
-                /** @description The text of `message` without the command that lets the run continue, if it ends with one. */
+                /**
+                 * @description A shorter form of `message`, for the case that `message` ends by suggesting a command with
+                 *     which to continue the run: the same text without that command.
+                 */
                 summary?: string | null;
                 /** @description The scheduled time that the run is for, with the offset of the schedule's zone. */
                 time?: string | null;
                 /**
-                 * @description The trigger that started the run: `hand`, `schedule`, `webhook`, `run`, `variable`,
-                 *     `completed`, `failed`, `deployed`, `push` or `backfill`.
+                 * @description What started the run: `hand` (a manual request), `schedule`, `webhook`, `run` (another run),
+                 *     `variable`, `completed`, `failed`, `deployed`, `push` (a Git commit) or `backfill`.
                  */
                 trigger: string;
                 /**
@@ -4492,7 +5356,7 @@ export interface components {
                  */
                 version: number;
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
@@ -4511,7 +5375,7 @@ export interface components {
                 /** @description The schedule's times, for example `30 2 * * * (Europe/Berlin)`. */
                 schedule: string;
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
@@ -4520,9 +5384,12 @@ export interface components {
             items: {
                 /** @description The jobs that use the secret; only for the newest version. */
                 jobs?: string[];
-                /** @description The key of the keyring that has sealed the version. */
+                /** @description The ID of the key, in the cluster's keyring, with which this version is encrypted. */
                 key: string;
-                /** @description Whether the cluster lacks the key that has sealed the version. */
+                /**
+                 * @description Whether the cluster lacks the key with which this version is encrypted, so that the value
+                 *     can't be read.
+                 */
                 lost: boolean;
                 /** @description The secret's name. */
                 name: string;
@@ -4538,7 +5405,7 @@ export interface components {
                 /** @description The caller that wrote the version. */
                 written_by: string;
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
@@ -4554,8 +5421,9 @@ export interface components {
                 applied_index?: number | null;
                 /**
                  * Format: int64
-                 * @description The milliseconds by which the server's clock is ahead of cluster time; negative: behind.
-                 *     Absent if the server is unreachable, or of an older release.
+                 * @description The milliseconds by which the server's clock is ahead of cluster time, the common clock that
+                 *     the leader keeps; negative if it is behind. Absent if the server is unreachable, or runs an
+                 *     older release of orch.
                  */
                 clock_ahead_ms?: number | null;
                 fault?: components["schemas"]["ServerFault"] | null;
@@ -4563,8 +5431,8 @@ export interface components {
                 fault_message?: string | null;
                 /**
                  * Format: int32
-                 * @description The newest log format that the server supports; absent if it is unreachable. The cluster
-                 *     uses the newest format that all servers support.
+                 * @description The newest version of the Raft log's data format that the server supports; absent if it is
+                 *     unreachable. The cluster uses the newest format that all servers support.
                  */
                 format?: number | null;
                 /** @description The ID of the server's data directory, as 16 hexadecimal digits. */
@@ -4595,20 +5463,23 @@ export interface components {
                  */
                 zk_tls_addr?: string | null;
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
         Page_SilenceRow: {
             /** @description The rows, in the list's order. */
             items: {
-                /** @description The name of the alerts; empty: any. */
+                /** @description The name of the alerts that are silenced. If it is empty, alerts of any name match. */
                 alert: string;
-                /** @description The reason. */
+                /** @description The reason for the silence, as its creator gave it. */
                 comment: string;
                 /** @description The caller that created the silence. */
                 created_by: string;
-                /** @description Further conditions in Alertmanager's syntax, for example `severity=~"page|critical"`. */
+                /**
+                 * @description Further conditions on an alert's labels, which it must meet to be silenced. They use
+                 *     Alertmanager's syntax, for example `severity=~"page|critical"`.
+                 */
                 filters?: string[];
                 /**
                  * Format: int64
@@ -4624,15 +5495,18 @@ export interface components {
                 matchers: {
                     [key: string]: string;
                 };
-                /** @description The silence's project; none: it applies to the whole cluster. */
+                /** @description The project whose alerts are silenced. Null if the silence applies to the whole cluster. */
                 project?: string | null;
                 starts_at?: components["schemas"]["Time"] | null;
                 /** @description The time when the silence expires. */
                 until: components["schemas"]["Time"];
-                /** @description Warnings about conditions that probably don't select what was meant. */
+                /**
+                 * @description Warnings about label conditions in `matchers` or `filters` that probably don't select the
+                 *     intended alerts.
+                 */
                 warnings?: string[];
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
@@ -4640,7 +5514,7 @@ export interface components {
             /** @description The rows, in the list's order. */
             items: {
                 commit?: components["schemas"]["CommitRow"] | null;
-                /** @description Why the last request has ended without a sync. */
+                /** @description Why the last request for a sync or rollback has ended without a sync. */
                 declined?: string | null;
                 /** @description The URL of the repository. */
                 git: string;
@@ -4649,7 +5523,11 @@ export interface components {
                  *     before the first sync.
                  */
                 health: string;
-                /** @description Whether `target` is applied and its work has succeeded, without drift, reverts or blocked pruning. */
+                /**
+                 * @description Whether the cluster matches the commit that the source should run (`target`). That means
+                 *     that the commit is applied, its batch jobs and workflow runs have succeeded, nothing was
+                 *     changed by hand or reverted, and no removal waits for a confirmation.
+                 */
                 in_sync: boolean;
                 /**
                  * Format: int32
@@ -4678,32 +5556,44 @@ export interface components {
                 synced_at?: components["schemas"]["Time"] | null;
                 /** @description The ID of the commit that the source should run. */
                 target?: string | null;
-                /** @description Why a batch job or the pipeline of `commit` has failed. */
+                /**
+                 * @description Why a batch job of the last applied commit, or a workflow run that this commit started, has
+                 *     failed.
+                 */
                 work_error?: string | null;
-                /** @description Whether batch jobs or runs of `commit` are under way, other than at a gate. */
+                /**
+                 * @description Whether batch jobs or workflow runs of the last applied commit are in progress. A run that
+                 *     waits at a gate, such as an approval step, does not count.
+                 */
                 working?: boolean;
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
         Page_StandingOrderRow: {
             /** @description The rows, in the list's order. */
             items: {
-                /** @description The order's author; none if it was put before release 0.5.0, or without a token. */
+                /**
+                 * @description The caller that wrote the setting; null if it was written before orch 0.5.0, or without a
+                 *     token.
+                 */
                 author?: string | null;
-                /** @description What the author has lost since, in words. */
+                /**
+                 * @description The access that the author has lost since writing the setting, in words; null if there is no
+                 *     such loss.
+                 */
                 loss?: string | null;
                 /** @description The order's kind and name, in words. */
                 order: string;
                 /** @description The order's project; none if it belongs to the cluster. */
                 project?: string | null;
-                /** @description Whether that loss suspends the order. */
+                /** @description Whether the order is suspended because its author has lost access. */
                 suspended: boolean;
-                /** @description The command that makes its caller the order's author. */
+                /** @description A command with which to take the order over: the caller that runs it becomes the new author. */
                 takeover: string;
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
@@ -4712,29 +5602,41 @@ export interface components {
             items: {
                 /** @description Permissions beside those of the role, for example `exec:job`. */
                 allow?: string[];
-                /** @description The roles that the token has by bindings. */
+                /**
+                 * @description The further roles that the token has through role bindings. A binding gives a role to a
+                 *     user, group, token or job.
+                 */
                 bindings?: components["schemas"]["TokenBinding"][];
                 /** @description The time when the token was created. */
                 created_at: components["schemas"]["Time"];
-                /** @description The token that created this one. */
+                /** @description The name of the token that was used to create this token. */
                 created_by: string;
                 /** @description Whether the token has expired. */
                 expired: boolean;
                 expires_at?: components["schemas"]["Time"] | null;
-                /** @description The projects of which the token's name is a member, with its role there. */
+                /**
+                 * @description The projects that list this token's name as a member. Each key is a project, and its value
+                 *     is the role that the token has in that project.
+                 */
                 member_of?: {
                     [key: string]: string;
                 };
-                /** @description The token's name. Requests without a token use the one named `everybody`, if there is one. */
+                /**
+                 * @description The token's name. The name `everybody` is special: if such a token exists, requests without
+                 *     any token get its permissions.
+                 */
                 name: string;
                 /** @description The only project where the token is valid; absent: the whole cluster. */
                 project?: string | null;
-                /** @description The token's role: `viewer`, `operator`, `developer` or `admin`; absent: only `allow` counts. */
+                /**
+                 * @description The token's role: `viewer`, `operator`, `developer` or `admin`. Absent if the token was
+                 *     created without a role, only with the single permissions in `allow`.
+                 */
                 role?: string | null;
-                /** @description The user of a login's token, for example `user:sso/ann`. */
+                /** @description If the token was issued when a user logged in, that user, for example `user:sso/ann`. */
                 user?: string | null;
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
@@ -4743,7 +5645,7 @@ export interface components {
             items: {
                 /**
                  * Format: int64
-                 * @description The bytes that the stored messages count for `size`.
+                 * @description The size of the stored messages in bytes, as counted against the topic's limit `size`.
                  */
                 bytes: number;
                 /**
@@ -4751,7 +5653,10 @@ export interface components {
                  * @description Messages that expired or were dropped before a subscription had acknowledged them.
                  */
                 dropped: number;
-                /** @description The rights of other projects. */
+                /**
+                 * @description The rights that other projects have on the topic, by project: `publish`, `subscribe` or
+                 *     both.
+                 */
                 grants: {
                     [key: string]: string[];
                 };
@@ -4778,30 +5683,37 @@ export interface components {
                 project: string;
                 /**
                  * Format: int64
-                 * @description Messages that were refused, or whose outcome is unknown.
+                 * @description The number of attempts to publish a message that were refused, or whose outcome is unknown.
                  */
                 refused?: number;
-                /** @description The retention policy: `limits`, `work-queue` or `interest`. */
+                /**
+                 * @description When messages are removed. `limits`: only by age and size. `work-queue`: also once all
+                 *     subscriptions have acknowledged them. `interest`: like `work-queue`, and messages that match
+                 *     no subscription are not stored.
+                 */
                 retention: string;
                 /**
                  * Format: int64
-                 * @description The maximum of `bytes`.
+                 * @description The configured limit for the size of the stored messages, in bytes.
                  */
                 size: number;
                 /**
                  * Format: int64
-                 * @description The number of messages that were not stored, as no subscription took them; only with the
-                 *     retention `interest`.
+                 * @description The number of messages that were not stored because they matched no subscription; only with
+                 *     the retention policy `interest`.
                  */
                 skipped?: number;
-                /** @description The patterns of the topic's subjects. */
+                /**
+                 * @description The patterns of the subjects (message addresses, as in NATS) whose messages the topic
+                 *     stores.
+                 */
                 subjects: string[];
                 /** @description The subscriptions, ordered by project and name. */
                 subscriptions: components["schemas"]["SubscriptionRow"][];
                 /** @description Warnings about what needs attention. */
                 warnings: string[];
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
@@ -4812,13 +5724,17 @@ export interface components {
                 job?: string | null;
                 /** @description Whether the variable's value is JSON. */
                 json?: boolean;
-                /** @description Whether lower layers can't change the variable. */
+                /**
+                 * @description Whether the variable is locked, so that the projects or jobs that inherit it can't override
+                 *     it.
+                 */
                 locked?: boolean;
                 /** @description The time when the variable was last written. */
                 modified_at: components["schemas"]["Time"];
                 /**
                  * Format: int64
-                 * @description The index of the variable's last write, for `?if_index=`.
+                 * @description The index of the variable's last write. Pass it as `?if_index=` to write only if the
+                 *     variable has not changed since.
                  */
                 modified_index: number;
                 /** @description The variable's path within its project or job. */
@@ -4836,7 +5752,7 @@ export interface components {
                  */
                 size: number;
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
@@ -4852,7 +5768,8 @@ export interface components {
                 cancellable: boolean;
                 /**
                  * Format: int64
-                 * @description Bytes of the volumes that the current pass has compared.
+                 * @description The progress of the current pass: how many bytes of the volumes it has compared between the
+                 *     old and the new node.
                  */
                 compared: number;
                 /** @description Whether the move has ended, and no longer waits for its jobs to be ready. */
@@ -4889,22 +5806,26 @@ export interface components {
                 sent: number;
                 /**
                  * Format: int64
-                 * @description Bytes of the volumes; 0 before the first pass.
+                 * @description The total size of the volumes in bytes; 0 before the first pass.
                  */
                 size: number;
                 /** @description The time when the move began. */
                 started_at: components["schemas"]["Time"];
                 /**
-                 * @description The move's state. `starting` and `done` come after the switch; a move that is `failed` or
-                 *     `cancelled` has not switched, and one that is `undone` has switched back.
+                 * @description The move's state. In `starting` and `done`, the jobs have switched to the new node. A move
+                 *     that is `failed` or `cancelled` has not switched them, and one that is `undone` has returned
+                 *     them to the old node.
                  */
                 status: components["schemas"]["VolumeMoveState"];
                 /** @description The new node. */
                 to: string;
-                /** @description The requested volume, and then the other named ones. */
+                /**
+                 * @description The names of the volumes that move: first the requested volume, then the other named volumes
+                 *     that have to move with it.
+                 */
                 volumes: string[];
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
@@ -4918,7 +5839,7 @@ export interface components {
                 /** @description The child's stat. */
                 stat: components["schemas"]["ZkStat"];
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
@@ -4936,18 +5857,24 @@ export interface components {
                  */
                 bytes: number;
                 clients?: components["schemas"]["ZkClients"] | null;
-                /** @description The zxid at which a comparison was requested, until it is done. */
+                /**
+                 * @description The zxid at which a comparison with a fresh copy of the source was requested; null once that
+                 *     comparison is done.
+                 */
                 compare_since?: string | null;
-                /** @description The zxid at which the copy was last compared with a fresh one. */
+                /**
+                 * @description The zxid at which the copy was last verified by comparing it with a second, fresh copy of
+                 *     the source.
+                 */
                 compared_at?: string | null;
                 cut_over_at?: components["schemas"]["Time"] | null;
                 /** @description The newest zxid of the source at the cutover. */
                 cut_over_zxid?: string | null;
-                /** @description The digest of the copy. */
+                /** @description The digest (ZooKeeper's checksum of a tree) of the copy. */
                 digest: string;
-                /** @description The digest as computed by ZooKeeper servers with an ASCII character set. */
+                /** @description The digest of the copy as ZooKeeper servers compute it if their character set is ASCII. */
                 digest_ascii: string;
-                /** @description The digest as computed by ZooKeeper servers with the character set ISO 8859-1. */
+                /** @description The digest of the copy as ZooKeeper servers compute it if their character set is ISO 8859-1. */
                 digest_latin1?: string;
                 /**
                  * Format: int64
@@ -4956,22 +5883,26 @@ export interface components {
                 ephemerals: number;
                 /**
                  * Format: int64
-                 * @description The generation of the copy: increases with every restart of the import.
+                 * @description A counter that increases whenever the import starts over with a new copy.
                  */
                 generation: number;
                 /**
                  * Format: int64
-                 * @description Number of pings from the source with its zxid.
+                 * @description How many times the source has reported its newest zxid in a ping.
                  */
                 heard: number;
                 /** @description When the source last sent anything. */
                 heard_at: components["schemas"]["Time"];
                 /**
                  * Format: int64
-                 * @description Milliseconds since `heard_at`, by the servers' clock; only of live migrations.
+                 * @description The milliseconds since the source last sent anything, by the clock of orch's servers; only
+                 *     for live migrations.
                  */
                 heard_ms_ago?: number | null;
-                /** @description Whether the ZooKeeper endpoint stays closed to clients although the import has ended. */
+                /**
+                 * @description Whether orch still refuses ZooKeeper clients although the import has ended, as it does after
+                 *     an aborted live migration.
+                 */
                 keeps_closed: boolean;
                 /**
                  * Format: int64
@@ -4997,7 +5928,8 @@ export interface components {
                 name: string;
                 /**
                  * Format: int64
-                 * @description The number of the next chunk of rows.
+                 * @description The number of the next chunk that the import expects. The source's data is uploaded as rows,
+                 *     in numbered chunks.
                  */
                 next_chunk: number;
                 /**
@@ -5016,7 +5948,8 @@ export interface components {
                 ports_seen: components["schemas"]["ZkPortSeen"][];
                 /**
                  * Format: int64
-                 * @description Number of transactions verified by equal digests.
+                 * @description The number of transactions that were verified: after each, the copy had the same digest
+                 *     (checksum of the tree) as the source.
                  */
                 proven: number;
                 /** @description The reason why the import was stopped or aborted. */
@@ -5055,7 +5988,7 @@ export interface components {
                 /** @description The newest zxid of the copy. */
                 zxid: string;
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
@@ -5063,8 +5996,9 @@ export interface components {
             /** @description The rows, in the list's order. */
             items: {
                 /**
-                 * @description The first ten paths of the session's ephemeral znodes, shortened. Of a revoked session, the
-                 *     znodes below which it blocks new ephemeral ones.
+                 * @description The paths of the session's first ten ephemeral znodes; long paths are shortened. For a
+                 *     session in the state `revoked`, these are instead the parent znodes below which no ephemeral
+                 *     znode can be created while it has that state.
                  */
                 ephemeral_paths: string[];
                 /**
@@ -5075,13 +6009,15 @@ export interface components {
                 /** @description The session's ID, for example `0x1f`. */
                 id: string;
                 /**
-                 * @description The session's state; `waiting`: imported, and its client has not reconnected yet; `revoked`:
-                 *     ended by a restore, which its client may not know yet.
+                 * @description The session's state. `waiting`: it was imported from a ZooKeeper ensemble, and its client
+                 *     has not reconnected to orch yet. `revoked`: restoring a snapshot has ended it, which its
+                 *     client may not know yet.
                  */
                 state: components["schemas"]["ZkSessionState"];
                 /**
                  * Format: int64
-                 * @description The minimum time left for a waiting session to reconnect; a new leader restarts it.
+                 * @description For a session in the state `waiting`, the milliseconds that its client has at least left to
+                 *     reconnect. The countdown starts again when the cluster gets a new leader.
                  */
                 time_left_ms?: number | null;
                 /**
@@ -5090,7 +6026,7 @@ export interface components {
                  */
                 timeout_ms: number;
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
@@ -5104,10 +6040,13 @@ export interface components {
                 /** @description The subject of the warning: `migration NAME` or `revoked sessions`. */
                 subject: string;
             }[];
-            /** @description The `?cursor=` of the next page; absent on the last page. */
+            /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
-        /** @description The result of testing the path from one node to another. */
+        /**
+         * @description The result of testing whether traffic on cluster networks (overlay networks across nodes) gets
+         *     from one node to another.
+         */
         PathRow: {
             /** @description The sending node. */
             from: string;
@@ -5119,51 +6058,69 @@ export interface components {
              */
             round_trip_micros?: number | null;
             /**
-             * @description The peer, or the sending node itself for a fault within its host; none if the test could not
-             *     run.
+             * @description The node to which the test traffic was sent. It is the sending node itself if the fault is
+             *     within that node's host. Null if the test could not run.
              */
             to?: string | null;
         };
-        /** @description The paused work of one kind. */
+        /**
+         * @description One kind of work, such as backups, that is paused because a snapshot of the cluster's state was
+         *     restored, with the names of the affected objects.
+         */
         PausedWork: {
             kind: components["schemas"]["PausedWorkKind"];
-            /** @description The kind and its first names, in words. */
+            /** @description A line for display that names the kind of work and the first few paused objects. */
             message: string;
-            /** @description The names of the paused objects; empty for a kind without names. */
+            /**
+             * @description The names of the paused objects; empty for the kinds `certificates` and `exports`, which
+             *     have no named objects.
+             */
             names: string[];
         };
         /**
-         * @description A kind of work that acts on the outside.
+         * @description A kind of work that affects systems outside the cluster, and that restoring a snapshot can
+         *     therefore pause. `receivers` send alert notifications, `pools` are node pools, `sources`
+         *     deploy from Git repositories, `certificates` are orders by ACME, and `exports` send out the
+         *     audit log and traces.
          * @enum {string}
          */
         PausedWorkKind: "receivers" | "backups" | "pools" | "sources" | "workflows" | "batch_jobs" | "zk_migrations" | "certificates" | "exports";
-        /** @description The image that an image name resolved to in a version. */
+        /** @description The exact image to which an image name in the job file resolved in one version of the job. */
         PinnedImage: {
             /** @description Whether the image's `HEALTHCHECK` is run. */
             checked: boolean;
             /** @description The image's digest in its registry. */
             digest?: string | null;
-            /** @description The IDs of images that were built or loaded on nodes; at most 5. */
+            /**
+             * @description If the image was built or loaded directly on nodes instead of pulled, its image IDs on those
+             *     nodes. At most 5 are listed.
+             */
             local_ids?: string[];
             /** @description The name in the job file. */
             name: string;
-            /** @description For an image that was pushed to the project, the digest of its config for each platform. */
+            /**
+             * @description If the image was pushed to the project's image store in the cluster, the digest of its
+             *     configuration (its OCI config), by platform.
+             */
             pushed?: {
                 [key: string]: string;
             };
         };
-        /** @description The plan of a job file. */
+        /** @description The plan of a job file: a dry run that shows what submitting the file would change. */
         PlanReply: {
             /** @description The plans of the jobs, one per document of the job file, in order. */
             jobs: components["schemas"]["JobPlan"][];
         };
-        /** @description The image that a node would run under a name. */
+        /** @description The image to which an image name in the job file would resolve on one node. */
         PlannedImage: {
             /** @description The image's digest in its registry. */
             digest?: string | null;
             /** @description A hash of the image's layers and configuration, which is the same in all image stores. */
             fingerprint?: string | null;
-            /** @description The image's ID, which differs between image stores; absent if there is a problem. */
+            /**
+             * @description The image's ID on the node. The same image can have different IDs in different kinds of
+             *     image store. Absent if the image is not known; `problem` then says why.
+             */
             id?: string | null;
             /** @description The name in the job file. */
             name: string;
@@ -5187,12 +6144,15 @@ export interface components {
             ports: {
                 [key: string]: number;
             };
-            /** @description The allocation that it would replace. */
+            /** @description The ID of the existing allocation that the new placement would replace. */
             replaces?: string | null;
         };
-        /** @description A job that a release would stop. */
+        /** @description A job that would be stopped by a release, which is a submission of several jobs as one unit. */
         PlannedRemoval: {
-            /** @description Whether it would stop before the other jobs are up. */
+            /**
+             * @description Whether this job would be stopped before the jobs that the release deploys are up, instead
+             *     of afterwards.
+             */
             early: boolean;
             /** @description The job's name in its project. */
             job: string;
@@ -5214,31 +6174,32 @@ export interface components {
             job: string;
             /** @description The node. */
             node: string;
-            /** @description The reason. */
+            /** @description The reason why the allocation would be stopped. */
             reason: string;
         };
-        /** @description A volume of a move. */
+        /** @description One of the volumes that are moved to another node together. */
         PlannedVolume: {
             /**
              * Format: int64
              * @description The number of files and directories; only counted in a dry run.
              */
             files?: number | null;
-            /** @description The volume's name in the engine. */
+            /** @description The volume's name in the container engine, such as Docker. */
             name: string;
             /**
              * Format: int64
-             * @description The volume's size in bytes, without holes; only measured in a dry run.
+             * @description The volume's size in bytes, not counting the holes of sparse files; only measured in a dry
+             *     run.
              */
             size?: number | null;
         };
-        /** @description A rule that versions of a job break. */
+        /** @description A rule of an admission policy that one or more versions of an existing job violate. */
         PolicyRefusal: {
-            /** @description Whether the job's current version is among `versions`. */
+            /** @description Whether the job's current version is one of those that violate the rule. */
             current: boolean;
             /** @description The job. */
             job: string;
-            /** @description The refusal. */
+            /** @description The message with which the policy would refuse the job. */
             message: string;
             /** @description The policy. */
             policy: string;
@@ -5247,22 +6208,31 @@ export interface components {
             /** @description The versions that break the rule, newest first. */
             versions: number[];
         };
-        /** @description A policy, as its file has it. */
+        /**
+         * @description An admission policy: rules that a job must meet to be accepted. The fields are those of the
+         *     policy's file.
+         */
         PolicyRow: {
             /** @description The policy's name. */
             policy: string;
-            /** @description The project whose jobs the policy concerns; absent: all. */
+            /** @description The project to whose jobs the policy applies. Absent if it applies to all projects. */
             project?: string | null;
             /** @description The policy's rules. */
             rules: Record<string, never>[];
-            /** @description The scanner that has to allow each image. */
+            /**
+             * @description The external image scanner that must approve each image of a job, if the policy has one: its
+             *     `url`, its `timeout`, and in `silent` whether to `allow` or `refuse` if it does not answer.
+             */
             scanner?: Record<string, never> | null;
         };
-        /** @description The existing jobs that policies would refuse. */
+        /**
+         * @description The result of testing admission policies against the existing jobs: which of them the policies
+         *     would refuse.
+         */
         PolicyTest: {
             /**
              * Format: int64
-             * @description The number of jobs that the policies concern.
+             * @description The number of existing jobs to which the policies apply.
              */
             jobs: number;
             /**
@@ -5274,11 +6244,15 @@ export interface components {
             refusals: components["schemas"]["PolicyRefusal"][];
             /**
              * Format: int64
-             * @description The number of kept versions of the jobs that the policies concern.
+             * @description The number of job versions that were tested: the stored versions of all jobs to which the
+             *     policies apply.
              */
             versions: number;
         };
-        /** @description A pool. */
+        /**
+         * @description A pool: a group of nodes that orch grows and shrinks with demand. To start or stop hosts, orch
+         *     calls the pool's provider, which is a webhook or a batch job of yours.
+         */
         PoolRow: {
             /** @description How long a node may take to join, to stop, or to reconnect. */
             boot_timeout: string;
@@ -5286,13 +6260,16 @@ export interface components {
             booting: string[];
             /** @description The class of the pool's nodes. */
             class: string;
-            /** @description The time after which a drain is cancelled. */
+            /** @description How long the drain of an unneeded node may take before orch cancels the drain. */
             drain_timeout: string;
-            /** @description How long work waits before nodes are requested. */
+            /** @description How long replicas must wait for a node before orch requests more nodes. */
             grow_after: string;
             /** @description The reason why the pool grows, or does not. */
             growth: string;
-            /** @description The job that is the pool's provider; absent with a webhook. */
+            /**
+             * @description The batch job that orch runs to start or stop the pool's hosts. Absent if a webhook does
+             *     that instead.
+             */
             job?: string | null;
             /** @description The maximum number of nodes. */
             max: number;
@@ -5302,7 +6279,7 @@ export interface components {
             name: string;
             /** @description The nodes that have joined, without those that are stopping. */
             nodes: string[];
-            /** @description How long a node is not needed before it is drained. */
+            /** @description How long a node must be unneeded before orch drains it to shrink the pool. */
             shrink_after: string;
             /** @description The reason why the pool shrinks, or does not. */
             shrinking: string;
@@ -5310,7 +6287,10 @@ export interface components {
             state: components["schemas"]["PoolRowState"];
             /** @description The nodes that the provider is asked to stop. */
             stopping: string[];
-            /** @description The number of `nodes` and `booting`. */
+            /**
+             * @description The number of nodes that the pool should have: those that have joined (`nodes`) plus those
+             *     that are being started (`booting`).
+             */
             wanted: number;
             /** @description Warnings about what needs an operator. */
             warnings: string[];
@@ -5320,7 +6300,11 @@ export interface components {
          * @enum {string}
          */
         PoolRowState: "steady" | "growing" | "shrinking" | "paused";
-        /** @description A branch that matches a source's pattern of previews. */
+        /**
+         * @description A branch that should get a preview, because its name matches the preview pattern of a source (a
+         *     Git repository that the cluster deploys from). A preview is a temporary project that runs the
+         *     jobs of one branch.
+         */
         PreviewRow: {
             /** @description The branch's name. */
             branch: string;
@@ -5331,20 +6315,33 @@ export interface components {
             hosts: string[];
             /** @description The reason for the state. */
             message: string;
-            /** @description The project of the branch's preview, which has a source of the same name as this one. */
+            /**
+             * @description The project that runs the branch's preview. It has its own source, which follows the branch,
+             *     and has the same name as the source that created the preview.
+             */
             project: string;
-            /** @description The state of the preview's source; without a source `waiting`, `refused` or `ended`. */
+            /**
+             * @description The state of the source that deploys the branch in the preview's project. If the preview has
+             *     no such source, the state is `waiting`, `refused` or `ended`, and `message` says why.
+             */
             state: components["schemas"]["SourceRowState"];
         };
-        /** @description The settings of previews. They need write:project. */
+        /**
+         * @description The settings for previews of a source, which is a Git repository that the cluster deploys from.
+         *     A preview is a temporary project that runs the jobs of one branch. Setting previews requires the
+         *     permission write:project.
+         */
         PreviewSettings: {
-            /** @description The pattern of the branches that get a preview; `*` is any text. */
+            /** @description The pattern for the names of the branches that get a preview. `*` matches any text. */
             branches: string;
             /** @description The domain of the previews' host names [default: localhost]. */
             domain?: string | null;
             /** @description How long each preview stays after its last commit [default: 3d]. */
             lifetime?: string | null;
-            /** @description The project that each preview is a copy of [default: that of the source]. */
+            /**
+             * @description The template project, whose settings are copied to the project of each preview [default: the
+             *     project of the source].
+             */
             like?: string | null;
             /**
              * Format: int32
@@ -5352,13 +6349,16 @@ export interface components {
              */
             limit?: number | null;
             /**
-             * @description The quota of each preview [default: cpu=2,memory=4Gi,replicas=20,jobs=20, or the template's
-             *     if lower].
+             * @description The quota of each preview's project [default: cpu=2,memory=4Gi,replicas=20,jobs=20, or the
+             *     quota of the template project in `like` where that is lower].
              */
             max?: string | null;
-            /** @description Whether the workflows of previews keep their schedules. */
+            /** @description Whether scheduled workflows also run on their schedules in previews. */
             schedules?: boolean;
-            /** @description Whether previews get the secrets of `like`, which must be another project than the source's. */
+            /**
+             * @description Whether previews get the secrets of the template project that `like` names. If so, the
+             *     template must not be the source's own project.
+             */
             secrets?: boolean;
         };
         /** @description Prices per hour. */
@@ -5398,14 +6398,15 @@ export interface components {
             detail: string;
             /**
              * Format: int64
-             * @description The smallest index from which an event stream can be resumed; only for one that can't be.
+             * @description The smallest event index from which a stream of events can still be resumed. Present only if
+             *     the request tried to resume a stream from a position that is no longer available.
              */
             oldest_index?: number | null;
             /** @description Each problem in a job file or request body, with its position. */
             problems?: components["schemas"]["FieldProblem"][];
             /**
-             * @description The code of the reason why a change was refused, if that has a code of its own, such as
-             *     `tree_not_empty`.
+             * @description A more specific code than `code` for why a change was refused, such as `tree_not_empty`.
+             *     Only some refusals have one.
              */
             reason_code?: string | null;
             /**
@@ -5413,21 +6414,30 @@ export interface components {
              * @description The HTTP status.
              */
             status: number;
-            /** @description A short description of the code. */
+            /** @description A short, general description of this kind of error. */
             title: string;
-            /** @description The problem's type: `urn:orch:problem:` followed by the code. */
+            /**
+             * @description The problem's type as a URI: `urn:orch:problem:` followed by the error code that is in
+             *     `code`.
+             */
             type: string;
         };
-        /** @description A program that a server has received and tried. */
+        /**
+         * @description An orch executable that was uploaded to a server for an upgrade, and that the server has run
+         *     once as a test.
+         */
         ProgramReceived: {
             /** @description The program's SHA-256. */
             sha256: string;
             /** @description The version that the program prints. */
             version: string;
         };
-        /** @description The program of a server. */
+        /** @description The orch executable that a server runs. */
         ProgramReply: {
-            /** @description The architecture of that program, such as `x86_64` or `aarch64`. Releases up to 0.4.0 send none. */
+            /**
+             * @description The architecture of that program, such as `x86_64` or `aarch64`. Releases up to 0.4.0 send
+             *     none.
+             */
             architecture?: string | null;
             /** @description An identifier that changes with every start of the server. */
             instance: string;
@@ -5440,7 +6450,7 @@ export interface components {
             /** @description The version that the server runs. */
             version: string;
         };
-        /** @description Projects side by side. */
+        /** @description A comparison of the resource usage and costs of projects. */
         ProjectComparison: {
             /** @description The unit of money. */
             currency: string;
@@ -5449,10 +6459,14 @@ export interface components {
             /** @description The projects, ordered by name. */
             projects: components["schemas"]["ComparedProject"][];
         };
-        /** @description Settings of a project. What is absent stays as it is; in maps, `null` removes a key. */
+        /**
+         * @description The settings with which to create or change a project. A field that is absent is not changed. In
+         *     a field that is a map, a `null` value removes that key.
+         */
         ProjectRequest: {
             /**
-             * @description The default reservations of tasks: `cpu`, `memory`, `disk`.
+             * @description The resources that a task reserves if its job file does not set them. The keys are `cpu`,
+             *     `memory` and `disk`.
              * @default {}
              */
             defaults: {
@@ -5464,7 +6478,8 @@ export interface components {
              */
             description: string | null;
             /**
-             * @description Whether other projects stay off the nodes that match `nodes`.
+             * @description Whether the nodes that match the project's constraints (in `nodes`) are reserved for it, so
+             *     that jobs of other projects don't run there.
              * @default null
              */
             exclusive: boolean | null;
@@ -5476,12 +6491,15 @@ export interface components {
                 [key: string]: components["schemas"]["Amount"];
             };
             /**
-             * @description Whether the project stays inactive until it is started; only when it is created.
+             * @description Whether to create the project inactive, so that its jobs wait until the project is started.
+             *     It applies only when the project is created.
              * @default false
              */
             inactive: boolean;
             /**
-             * @description Whether the project's processes have their own user, and its named volumes are its own.
+             * @description Whether the project is isolated on its nodes: tasks that are host processes run as a Unix
+             *     user of its own, and its named volumes get a prefix that separates them from other
+             *     projects'.
              * @default null
              */
             isolate: boolean | null;
@@ -5493,14 +6511,16 @@ export interface components {
                 [key: string]: string | null;
             };
             /**
-             * @description The project whose settings, budget, variables and policies a new project gets; no secrets.
-             *     Only when it is created.
+             * @description An existing project to use as a template: the new project gets a copy of its settings,
+             *     budget, variables and policies, but not of its secrets. It applies only when the project is
+             *     created.
              * @default null
              */
             like: string | null;
             /**
-             * @description The project's maximums: `cpu`, `memory`, `disk`, `gpu`, `replicas`, `jobs`, `volumes`,
-             *     `messages`, `images`.
+             * @description The upper limits of the project's quota. The keys are `cpu`, `memory`, `disk`, `gpu`,
+             *     `replicas`, `jobs`, `volumes`, `messages` (bytes stored in topics) and `images` (bytes of
+             *     pushed images).
              * @default {}
              */
             max: {
@@ -5513,49 +6533,70 @@ export interface components {
              */
             max_priority: number | null;
             /**
-             * @description Tokens with their role: `viewer`, `operator`, `developer` or `admin`.
+             * @description The project's members. Each key is the name of a token, and its value is the token's role in
+             *     the project: `viewer`, `operator`, `developer` or `admin`.
              * @default {}
              */
             members: {
                 [key: string]: string | null;
             };
             /**
-             * @description The project's name; only when it is created.
+             * @description The project's name. It applies only when the project is created.
              * @default null
              */
             name: string | null;
             /**
-             * @description Constraints for the project's nodes, for example `node.class == gpu`.
+             * @description Placement constraints for all jobs of the project, for example `node.class == gpu`. The jobs
+             *     run only on nodes that match all of them.
              * @default null
              */
             nodes: string[] | null;
             /**
-             * @description Whether the project's tokens have IDs of their own in Marathon's and Chronos' APIs.
+             * @description Whether the project has its own namespace of app and job IDs in the APIs that are compatible
+             *     with Marathon and Chronos. If so, its tokens see only that namespace, and not the one that
+             *     other projects share.
              * @default null
              */
             own_ids: boolean | null;
             /**
              * Format: int32
-             * @description The project's weight when projects share capacity beyond their guarantees.
+             * @description The project's weight when projects compete for capacity beyond their guaranteed resources. A
+             *     higher weight gives the project a larger share.
              * @default null
              */
             weight: number | null;
         };
-        /** @description A project. */
+        /**
+         * @description A project: a namespace that owns jobs, secrets, variables and volumes, and has its own quota and
+         *     members.
+         */
         ProjectRow: {
             /** @description The time when the project was created. */
             created_at: components["schemas"]["Time"];
-            /** @description The token that created the project; empty if a job, a variable or a token named it first. */
+            /**
+             * @description The name of the token that created the project. Empty if the project was created implicitly,
+             *     because a job, a variable or a token referred to it before it existed.
+             */
             created_by: string;
-            /** @description The default reservations of tasks, in cores and bytes. */
+            /**
+             * @description The resources that a task reserves if its job file does not set them, by resource. CPU is in
+             *     cores, and memory and disk are in bytes.
+             */
             defaults: {
                 [key: string]: number;
             };
             /** @description The project's purpose; may be empty. */
             description: string;
-            /** @description Whether other projects stay off the nodes that match `nodes`. */
+            /**
+             * @description Whether the nodes that match the project's constraints (in `nodes`) are reserved for it, so
+             *     that jobs of other projects don't run there.
+             */
             exclusive: boolean;
-            /** @description Whether the project's processes have their own user, and its named volumes are its own. */
+            /**
+             * @description Whether the project is isolated on its nodes: tasks that are host processes run as a Unix
+             *     user of its own, and its named volumes get a prefix that separates them from other
+             *     projects'.
+             */
             isolate: boolean;
             /** @description The project's labels. */
             labels: {
@@ -5574,9 +6615,16 @@ export interface components {
             message: string;
             /** @description The project's name. */
             name: string;
-            /** @description The constraints for the project's nodes; its jobs run only on nodes that match all of them. */
+            /**
+             * @description Placement constraints for all jobs of the project, for example `node.class == gpu`. The jobs
+             *     run only on nodes that match all of them.
+             */
             nodes: string[];
-            /** @description Whether the project's tokens have IDs of their own in Marathon's and Chronos' APIs. */
+            /**
+             * @description Whether the project has its own namespace of app and job IDs in the APIs that are compatible
+             *     with Marathon and Chronos. If so, its tokens see only that namespace, and not the one that
+             *     other projects share.
+             */
             own_ids?: boolean;
             /**
              * @description The amounts that the project reserves and may reserve: `cpu`, `memory`, `disk`, `gpu`,
@@ -5587,8 +6635,9 @@ export interface components {
             };
             /**
              * Format: double
-             * @description The largest part of the cluster that the project reserves of any resource, divided by its
-             *     weight. Of equal priorities, the project with the lowest is served first.
+             * @description The project's dominant share: the largest fraction of any of the cluster's resources that it
+             *     reserves, divided by its `weight`. Among replicas of equal priority, those of the project
+             *     with the lowest share are placed first.
              */
             share: number;
             /** @description The project's state. */
@@ -5602,28 +6651,37 @@ export interface components {
             waiting: number;
             /**
              * Format: int32
-             * @description The project's weight when projects share capacity beyond their guarantees.
+             * @description The project's weight when projects compete for capacity beyond their guaranteed resources. A
+             *     higher weight gives the project a larger share.
              */
             weight: number;
         };
         /**
-         * @description The state of a project.
+         * @description The state of a project. `inactive`: submitted jobs wait until the project is started.
+         *     `active`: jobs run. `paused`: no new replica or workflow run starts. `completed`: its jobs
+         *     are stopped, and it is read-only. `deleting`: it disappears when its last replica has
+         *     stopped.
          * @enum {string}
          */
         ProjectRowState: "inactive" | "active" | "paused" | "completed" | "deleting";
         /** @description A project, with its jobs that have unplaced replicas. */
         ProjectStatus: components["schemas"]["ProjectRow"] & {
             budget?: components["schemas"]["Spending"] | null;
-            /** @description The exceptions that the project's jobs keep from before projects were separated. */
+            /**
+             * @description What the project's existing jobs may keep although new jobs would be refused it, because
+             *     they already had it when the cluster began to check tokens and to separate projects.
+             */
             exceptions?: components["schemas"]["ExceptionRow"][];
             /**
              * Format: int64
-             * @description The number of further names that the project owns.
+             * @description The number of further host names, paths, volumes and networks that the project owns, but
+             *     that are left out of the list `names`.
              */
             more_names?: number;
             /**
-             * @description The names that are shared by the project or with it, then the first of the others that it
-             *     owns.
+             * @description Host names, URL paths, volumes and networks with the projects that own them. First come
+             *     those that this project shares with others or that others share with it, then some of the
+             *     rest that it owns.
              */
             names?: components["schemas"]["NameRow"][];
             /** @description The policies that apply to the project's jobs. */
@@ -5651,7 +6709,7 @@ export interface components {
         };
         /** @description A project. */
         ProjectView: {
-            /** @description The project's state, its quota, and its jobs with unplaced replicas. */
+            /** @description The project's state, its quota, and those of its jobs that have replicas without a node. */
             status: components["schemas"]["ProjectStatus"];
             /** @description The resource usage of the project's replicas. */
             used: components["schemas"]["Used"];
@@ -5674,7 +6732,10 @@ export interface components {
             items: components["schemas"]["ProxyRow"][];
             /** @description The names of the proxies that have stopped reporting without signing off. */
             lost?: string[];
-            /** @description The jobs of proxies from which this server has no report, with the remedies. */
+            /**
+             * @description Warnings, each with its remedy, about jobs that run a proxy from which the answering server
+             *     has received no status report.
+             */
             warnings?: string[];
         };
         /** @description A port of a proxy. */
@@ -5684,16 +6745,22 @@ export interface components {
              * @description The port.
              */
             port: number;
-            /** @description The reason why the port is not open; absent: it is. */
+            /** @description The reason why the proxy could not open the port. Absent if the port is open. */
             problem?: string | null;
-            /** @description The port's purpose: `http`, `https`, or a service as `PROJECT/JOB:PORT`. */
+            /**
+             * @description The port's purpose: `http`, `https`, or `PROJECT/JOB:PORT` if the proxy forwards it to that
+             *     port of a service.
+             */
             what: string;
         };
-        /** @description The status of a proxy, which it reports every few seconds. */
+        /**
+         * @description The status of a proxy, which is one of the cluster's load balancers. Each proxy reports its
+         *     status every few seconds.
+         */
         ProxyRow: {
             /** @description The proxy's host, or the address on which it listens. */
             address: string;
-            /** @description The names of the proxy's capabilities; absent for releases up to 0.4. */
+            /** @description The names of the features that the proxy supports. Absent if its version is 0.4 or older. */
             capabilities?: string[] | null;
             /**
              * Format: int32
@@ -5705,13 +6772,15 @@ export interface components {
             /** @description The proxy's ports. */
             ports: components["schemas"]["ProxyPort"][];
             /**
-             * @description The jobs that the proxy can't reach or whose last change it has not seen, and the replicas
-             *     whose connections it no longer reuses, with the remedies.
+             * @description The proxy's problems in words, each with its remedy. They name jobs that the proxy can't
+             *     reach, jobs whose last change it has not received, and replicas to which it no longer reuses
+             *     connections.
              */
             problems?: string[];
             /**
              * Format: double
-             * @description Requests and connections a second, over the last seconds.
+             * @description The number of requests and connections that the proxy handles per second, averaged over the
+             *     last few seconds.
              */
             requests: number;
             /**
@@ -5721,7 +6790,7 @@ export interface components {
             services: number;
             /** @description The time when the proxy was started. */
             started_at: components["schemas"]["Time"];
-            /** @description The proxy's release. */
+            /** @description The version of orch that the proxy runs. */
             version: string;
         };
         /** @description Messages to publish. */
@@ -5729,9 +6798,12 @@ export interface components {
             /** @description The messages, in order; each is stored or refused by itself. */
             messages: components["schemas"]["NewMessage"][];
         };
-        /** @description A message that is on disk on a majority. */
+        /** @description The confirmation of a published message, which is now on disk on a majority of the servers. */
         PublishRow: {
-            /** @description Whether the message was dropped for its ID; `seq` is then that of the first one. */
+            /**
+             * @description Whether the message was dropped because a recent message had the same `id`. If so, `seq` is
+             *     the sequence number of that earlier message.
+             */
             duplicate: boolean;
             /**
              * Format: int64
@@ -5739,7 +6811,10 @@ export interface components {
              */
             seq: number;
         };
-        /** @description A request for deliveries. */
+        /**
+         * @description A consumer's request for the next messages of a subscription. Each message that it is handed is
+         *     called a delivery.
+         */
         PullMessages: {
             /**
              * Format: int32
@@ -5753,15 +6828,18 @@ export interface components {
              */
             wait: string | null;
         };
-        /** @description The result of a push. */
+        /** @description The result of pushing an image to a project. */
         PushedImageView: {
-            /** @description The digest of the config for each platform. */
+            /** @description The digest of the image's configuration (its OCI config), by platform. */
             digests: {
                 [key: string]: string;
             };
-            /** @description Whether the name stood for other images before, or for none. */
+            /**
+             * @description Whether the push has changed what the name refers to: the name is new, or it referred to
+             *     other images before.
+             */
             is_changed: boolean;
-            /** @description The jobs that use the name. */
+            /** @description The jobs that use an image of this name. */
             jobs: string[];
             /** @description The name, with its tag. */
             name: string;
@@ -5770,7 +6848,11 @@ export interface components {
             /** @description Warnings, as sentences. */
             warnings: string[];
         };
-        /** @description A request to add or replace a backup. For the same target, secrets that are left out stay. */
+        /**
+         * @description A request to add or replace a backup, which saves volumes or the cluster's state on a schedule.
+         *     If an existing backup keeps its repository, credentials that are left out keep their stored
+         *     values.
+         */
         PutBackup: {
             /** @description S3's access key ID. */
             access_key_id?: string | null;
@@ -5783,28 +6865,38 @@ export interface components {
             /** @description The backup's settings. */
             settings: components["schemas"]["BackupSettings"];
         };
-        /** @description The settings of a pool, with either `webhook` or `job`. */
+        /**
+         * @description The settings of a pool: a group of nodes that orch grows and shrinks with demand. To start or
+         *     stop hosts, orch calls the pool's provider, which is a webhook or a batch job of yours. Set
+         *     either `webhook` or `job`.
+         */
         PutPool: {
             /** @description How long a node may take to join, to stop, or to reconnect [default: 10m]. */
             boot_timeout?: string | null;
             /** @description The class of the pool's nodes; all nodes of this class belong to the pool. */
             class: string;
-            /** @description The time after which a drain is cancelled [default: 10m]. */
+            /**
+             * @description How long the drain of an unneeded node may take before orch cancels the drain
+             *     [default: 10m].
+             */
             drain_timeout?: string | null;
-            /** @description How long work waits before nodes are requested [default: 5s]. */
+            /** @description How long replicas must wait for a node before orch requests more nodes [default: 5s]. */
             grow_after?: string | null;
-            /** @description The batch job that gets requests in `ORCH_POOL`: `NAME` or `PROJECT/NAME`. */
+            /**
+             * @description The batch job that orch runs for each request to start or stop nodes, as `NAME` or
+             *     `PROJECT/NAME`. The job gets the request as JSON in the environment variable `ORCH_POOL`.
+             */
             job?: string | null;
             /** @description The maximum number of nodes. */
             max: number;
             /** @description The minimum number of nodes [default: 0]. */
             min?: number;
-            /** @description How long a node is not needed before it is drained [default: 5m]. */
+            /** @description How long a node must be unneeded before orch drains it to shrink the pool [default: 5m]. */
             shrink_after?: string | null;
-            /** @description The URL that requests are posted to. It is stored sealed. */
+            /** @description The URL to which orch posts its requests to start or stop nodes. It is stored encrypted. */
             webhook?: string | null;
         };
-        /** @description The settings of a receiver. */
+        /** @description The settings of a receiver, which is a destination for notifications about alerts. */
         PutReceiver: {
             /**
              * @description The destination of the receiver's notifications.
@@ -5821,7 +6913,8 @@ export interface components {
              */
             destination: components["schemas"]["ReceiverDestination"];
             /**
-             * @description Further conditions in Alertmanager's syntax, for example `severity=~"page|critical"`.
+             * @description Further conditions on an alert's labels, which it must meet for the receiver to get it. They
+             *     use Alertmanager's syntax, for example `severity=~"page|critical"`.
              * @default []
              */
             filters: string[];
@@ -5832,17 +6925,19 @@ export interface components {
              */
             group_by: string[] | null;
             /**
-             * @description The time between notifications about changes of a group [default: 30s].
+             * @description The minimum time between two notifications about changes in the same group of alerts
+             *     [default: 30s].
              * @default null
              */
             group_interval: string | null;
             /**
-             * @description How long a change waits for others of its group [default: 5s].
+             * @description How long to wait after an alert has changed before notifying, so that changes of other
+             *     alerts in the same group go into the same notification [default: 5s].
              * @default null
              */
             group_wait: string | null;
             /**
-             * @description Whether to allow a host name that resolves to a loopback address.
+             * @description Whether the destination may have a host name that resolves to a loopback address.
              * @default false
              */
             local: boolean;
@@ -5860,15 +6955,15 @@ export interface components {
              */
             repeat_interval: string | null;
         };
-        /** @description A new silence. */
+        /** @description A request to create a silence, which mutes the notifications of matching alerts for some time. */
         PutSilence: {
             /**
-             * @description The name of the alerts; empty: any.
+             * @description The name of the alerts to silence. If it is empty, alerts of any name match.
              * @default
              */
             alert: string;
             /**
-             * @description The reason.
+             * @description The reason for the silence, as free text.
              * @default
              */
             comment: string;
@@ -5878,7 +6973,8 @@ export interface components {
              */
             duration: string;
             /**
-             * @description Further conditions in Alertmanager's syntax, for example `severity=~"page|critical"`.
+             * @description Further conditions on an alert's labels, which it must meet to be silenced. They use
+             *     Alertmanager's syntax, for example `severity=~"page|critical"`.
              * @default []
              */
             filters: string[];
@@ -5892,9 +6988,15 @@ export interface components {
             /** @default null */
             starts_at: components["schemas"]["Time"] | null;
         };
-        /** @description The settings of a source. What is left out gets its default. */
+        /**
+         * @description The settings of a source: a Git repository that orch polls, and whose job files it applies to a
+         *     project (GitOps). Applying a commit is called a sync. An omitted setting gets its default.
+         */
         PutSource: {
-            /** @description Another source, as `NAME` or `PROJECT/NAME`; only commits that it has run healthy are taken. */
+            /**
+             * @description Another source, such as that of a staging project, as `NAME` or `PROJECT/NAME`. If set, this
+             *     source applies only commits that the other source has deployed and that were healthy there.
+             */
             after?: string | null;
             /** @description The CA certificates of the Git server, in PEM. */
             ca?: string | null;
@@ -5904,38 +7006,60 @@ export interface components {
             every?: string | null;
             /** @description The URL of the repository: HTTPS, HTTP or SSH, without a password. */
             git: string;
-            /** @description How long a sync waits for the batch jobs and runs that it would stop [default: 1h]. */
+            /**
+             * @description How long a sync waits for running batch jobs and workflow runs to end, before it stops them
+             *     in order to replace or remove their jobs [default: 1h].
+             */
             grace?: string | null;
-            /** @description Whether to allow a server's loopback interface; implied if `git` names it. */
+            /**
+             * @description Whether the source may connect to loopback addresses of an orch server's host. This is
+             *     implied if the repository URL in `git` has such an address.
+             */
             local?: boolean;
             /** @description Whether to sync only on request. */
             manual?: boolean;
-            /** @description The name of the secret with the URL that results are posted to. */
+            /**
+             * @description The name of a secret that contains a URL. The result of each sync is posted to that URL as
+             *     JSON.
+             */
             notify?: string | null;
-            /** @description The directory with the files [default: the whole repository]. */
+            /** @description The directory in the repository that has the files to apply [default: the whole repository]. */
             path?: string | null;
             previews?: components["schemas"]["PreviewSettings"] | null;
             /** @description Whether to stop jobs, and remove other things, that are no longer in the repository. */
             prune?: boolean;
-            /** @description The Git reference: a branch, a tag or a full name [default: HEAD, or that of `after`]. */
+            /**
+             * @description The Git reference to follow: a branch, a tag or a full ref name. The default is HEAD, or if
+             *     `after` names another source, the reference of that source.
+             */
             ref?: string | null;
             /**
-             * @description Whether the names of each Compose application's jobs, volumes and networks begin with the
-             *     application's name.
+             * @description Whether each directory with a Compose file is a separate application, whose name is put
+             *     before the names of its jobs, volumes and networks. Otherwise all Compose files form one
+             *     application.
              */
             separate?: boolean;
-            /** @description The text of an SSH allowed signers file; other commits are refused. */
+            /**
+             * @description The text of an SSH allowed signers file. If set, a commit is refused unless it is signed by
+             *     one of the keys in that text.
+             */
             signed_by?: string | null;
-            /** @description How long a commit must have been healthy in the source `after` [default: 0s]. */
+            /**
+             * @description How long a commit must have been healthy in the other source that `after` names, before this
+             *     source applies it [default: 0s].
+             */
             soak?: string | null;
         };
-        /** @description An open question of a running step. */
+        /** @description A question that a running step of a workflow has asked, and that is not answered yet. */
         QuestionRow: {
             /** @description The answer that applies after the timeout. */
             default?: string | null;
-            /** @description The name of the value in `answers`. */
+            /** @description The question's name. The request that answers it uses this name as the key in its `answers`. */
             name: string;
-            /** @description The `step` to send with the answer: with a matrix, for example `test.2`. */
+            /**
+             * @description The value to send as `step` in the request that answers the question. For a step with a
+             *     matrix, it includes the cell's number, for example `test.2`.
+             */
             step: string;
             /** @description The text of the question. */
             text: string;
@@ -5944,26 +7068,31 @@ export interface components {
             /** @description The time when the question times out. */
             until: components["schemas"]["Time"];
         };
-        /** @description One resource of a project, in cores, bytes or as a count. */
+        /**
+         * @description A project's quota for one resource, and how much of it the project reserves. Amounts are in
+         *     cores for CPU, in bytes for sizes, and otherwise counts.
+         */
         QuotaRow: {
             /**
              * Format: double
-             * @description The reserved amount beyond the guarantee; only for resources of nodes.
+             * @description The part of the reserved amount that the project's guarantee does not cover. Replicas that
+             *     use it can be preempted. Reported only for `cpu`, `memory`, `disk` and `gpu`.
              */
             borrowed?: number | null;
             /**
              * Format: double
-             * @description The guaranteed amount.
+             * @description The amount that the project is configured to get, whatever other projects run.
              */
             guaranteed?: number | null;
             /**
              * Format: double
-             * @description The guaranteed amount, given the capacity of the current nodes.
+             * @description The amount that is actually guaranteed at present. Guarantees shrink in proportion when the
+             *     cluster lacks capacity, for example while nodes are lost or draining.
              */
             guaranteed_now?: number | null;
             /**
              * Format: double
-             * @description The maximum.
+             * @description The most that the project may reserve of this resource.
              */
             max?: number | null;
             /**
@@ -5972,13 +7101,16 @@ export interface components {
              */
             reserved: number;
         };
-        /** @description Higher limits for a run. */
+        /** @description A request to raise the spending limits of one run of a workflow, or of one of its steps. */
         RaiseBudget: {
-            /** @description The new totals, by name. */
+            /**
+             * @description The new limits, by the name of the amount, such as `cost`. Each is the new total, not an
+             *     increase.
+             */
             limits: {
                 [key: string]: number;
             };
-            /** @description The step that has the budget; none: the run. */
+            /** @description The step whose budget to raise. If this is absent, the budget of the whole run is raised. */
             step?: string | null;
         };
         /** @description The moves of a rebalancing. */
@@ -5998,10 +7130,14 @@ export interface components {
              */
             max_moves?: number | null;
         };
-        /** @description The destination of notifications. It is stored sealed, and never returned. */
+        /**
+         * @description Where and how a receiver sends notifications about alerts. These settings are stored encrypted,
+         *     and the API never returns them.
+         */
         ReceiverDestination: {
             /**
-             * @description The console's address in links [default: that of the server that sends].
+             * @description The address of orch's web console, used for links in notifications [default: the address of
+             *     the server that sends the notification].
              * @default
              */
             console_url: string;
@@ -6018,7 +7154,8 @@ export interface components {
                 [key: string]: string;
             };
             /**
-             * @description The template of the URL that gets a webhook's resolutions [default: `url`].
+             * @description For a webhook, the template of the URL that is called when alerts are resolved [default: the
+             *     same URL as for firing alerts, in `url`].
              * @default
              */
             resolve_url: string;
@@ -6064,29 +7201,37 @@ export interface components {
              */
             type: components["schemas"]["ReceiverType"];
             /**
-             * @description The URL, for all types but `email` [default for `pagerduty`: its Events API].
+             * @description The URL to which notifications are sent. It applies to every type of receiver except `email`
+             *     [default for `pagerduty`: PagerDuty's Events API].
              * @default
              */
             url: string;
         };
-        /** @description A receiver. */
+        /** @description A receiver: a destination for notifications about alerts, such as a webhook or email addresses. */
         ReceiverRow: {
             delivered_at?: components["schemas"]["Time"] | null;
             /**
              * Format: int64
-             * @description The number of resolved alerts that did not fit into the receiver's queue.
+             * @description The number of notifications about resolved alerts that were discarded because the receiver's
+             *     queue was full.
              */
             dropped: number;
             /** @description The reason why the receiver is failing. */
             error?: string | null;
             failed_at?: components["schemas"]["Time"] | null;
-            /** @description Further conditions in Alertmanager's syntax, for example `severity=~"page|critical"`. */
+            /**
+             * @description Further conditions on an alert's labels, which it must meet for the receiver to get it. They
+             *     use Alertmanager's syntax, for example `severity=~"page|critical"`.
+             */
             filters?: string[];
             /** @description The labels by which alerts are grouped. */
             group_by: string[];
-            /** @description The time between notifications about changes of a group. */
+            /** @description The minimum time between two notifications about changes in the same group of alerts. */
             group_interval: string;
-            /** @description How long a change waits for others of its group. */
+            /**
+             * @description How long orch waits after an alert has changed before notifying, so that changes of other
+             *     alerts in the same group go into the same notification.
+             */
             group_wait: string;
             /** @description The labels that an alert must all have for the receiver to get it. */
             matchers: {
@@ -6094,11 +7239,13 @@ export interface components {
             };
             /** @description The receiver's name. */
             name: string;
-            /** @description The receiver's project; none: it gets all alerts of the cluster. */
+            /** @description The project whose alerts the receiver gets. Null if it gets all alerts of the cluster. */
             project?: string | null;
             /**
              * Format: int64
-             * @description The number of alerts whose firing or resolution is not delivered, suppressed ones included.
+             * @description The number of alerts about which the receiver has not yet been notified that they fire or
+             *     are resolved. This includes alerts whose notifications are suppressed, for example by a
+             *     silence.
              */
             queued: number;
             /** @description The time after which a notification is repeated. */
@@ -6107,28 +7254,39 @@ export interface components {
             state: components["schemas"]["ReceiverState"];
             /** @description The receiver's type. */
             type: components["schemas"]["ReceiverType"];
-            /** @description Warnings about conditions that probably don't select what was meant. */
+            /**
+             * @description Warnings about label conditions in `matchers` or `filters` that probably don't select the
+             *     intended alerts.
+             */
             warnings?: string[];
         };
         /**
-         * @description Whether notifications reach a receiver.
+         * @description Whether notifications about alerts reach a receiver. `unused`: nothing was delivered to it
+         *     yet. `healthy`, `failing`: deliveries succeed, or fail. `paused`: deliveries were paused
+         *     when the receiver was restored from a snapshot.
          * @enum {string}
          */
         ReceiverState: "unused" | "healthy" | "failing" | "paused";
         /**
-         * @description The type of a receiver of notifications.
+         * @description The type of a receiver, which is a destination for notifications about alerts. A `heartbeat`
+         *     receiver gets a regular POST, for an outside service that raises an alarm when those stop.
          * @enum {string}
          */
         ReceiverType: "webhook" | "pagerduty" | "slack" | "email" | "alertmanager" | "heartbeat";
-        /** @description A request to bring back missing volumes. */
+        /**
+         * @description A request to recover volumes whose data is missing, from backups or from outdated copies that
+         *     are left on nodes.
+         */
         RecoverVolumes: {
             /**
-             * @description Whether all projects are meant. Needs the permissions in the whole cluster.
+             * @description Whether to recover the missing volumes of all projects. The caller then needs its
+             *     permissions for the whole cluster.
              * @default false
              */
             all_projects: boolean;
             /**
-             * @description Whether what can be read of damaged snapshots is enough.
+             * @description Whether to recover a volume from a damaged backup snapshot, with only the files that can
+             *     still be read.
              * @default false
              */
             allow_damaged: boolean;
@@ -6143,59 +7301,79 @@ export interface components {
              */
             dry_run: boolean;
             /**
-             * @description Only the volumes of this job of the project, and those that have to be with them.
+             * @description The name of a job in the project. If given, only this job's volumes are recovered, with the
+             *     volumes that must be on the same node as them.
              * @default null
              */
             job: string | null;
             /**
-             * @description The node for all volumes [default: for each, one that fits its jobs].
+             * @description The node on which all volumes are recovered [default: for each volume, a node on which its
+             *     jobs can run].
              * @default null
              */
             node: string | null;
             /**
-             * @description Whether to plan only the volumes of `shown`, such as one of the dry run's `batches`.
+             * @description Whether to recover only the volumes that are listed in `shown`, and ignore other missing
+             *     volumes. Use this to carry out a large plan in several requests, as the dry run's `batches`
+             *     describes.
              * @default false
              */
             only_shown: boolean;
             /**
-             * @description The `volumes` of a dry run. With them, the request is refused if it would start anything else.
+             * @description The list `volumes` from the response to an earlier dry run. If given, the request is refused
+             *     if it would start any recovery other than those in the list.
              * @default null
              */
             shown: components["schemas"]["RecoveredVolume"][] | null;
         };
-        /** @description A missing volume in the plan of a recovery. */
+        /**
+         * @description A volume whose data is missing, with the plan for recovering it from a backup or from an
+         *     outdated copy on a node.
+         */
         RecoveredVolume: {
-            /** @description The backup that it comes from, with its project. */
+            /** @description The name, including the project, of the backup from which the volume is recovered. */
             backup?: string | null;
-            /** @description The node of the outdated copy that it comes from. */
+            /**
+             * @description If the volume is recovered from an outdated copy that a move has left behind, the node that
+             *     has this copy.
+             */
             copy_on?: string | null;
-            /** @description The node that had it. */
+            /** @description The node that had the volume's data before it went missing. */
             from: string;
-            /** @description Its source in words, or why it is left out, with the remedy. */
+            /**
+             * @description In words, where the volume's data is recovered from, or why the volume is not recovered and
+             *     what to do about that.
+             */
             message: string;
             /** @description The volume's name. */
             name: string;
-            /** @description The node that gets it. */
+            /** @description The node on which the volume is recovered. */
             node?: string | null;
             /**
              * Format: int32
-             * @description Which of the copies on that node it was, from 0.
+             * @description Which of the volume's copies on the node `from` is missing, counted from 0. A node can have
+             *     several copies if each replica has its own.
              */
             number: number;
             /** @description The volume's project. */
             project: string;
             saved_at?: components["schemas"]["Time"] | null;
-            /** @description The ID of the snapshot in that backup. */
+            /** @description The ID of the backup snapshot from which the volume is recovered. */
             snapshot?: string | null;
-            /** @description What the plan does with it. */
+            /** @description What the plan does with the volume. */
             status: components["schemas"]["RecoveredVolumeState"];
         };
         /**
-         * @description What the plan of a recovery does with a volume.
+         * @description What the plan of a recovery does with a volume whose data is missing. `planned`: it recovers
+         *     the volume. `running`: an earlier recovery is doing that already. `no_source`: no backup or
+         *     node has the data. `blocked`: something has to be repaired or decided first.
          * @enum {string}
          */
         RecoveredVolumeState: "planned" | "running" | "no_source" | "blocked";
-        /** @description The dead letters to deliver again. */
+        /**
+         * @description A request to deliver a subscription's dead letters again: the messages that it had set aside
+         *     because no consumer processed them.
+         */
         RedriveRequest: {
             /**
              * Format: int64
@@ -6216,7 +7394,7 @@ export interface components {
             /** @description A stable code for `reason`, if it has one. */
             reason_code?: string | null;
         };
-        /** @description A task that can't be adopted. */
+        /** @description A Mesos task whose container can't be adopted, that is, kept running as a replica of the job. */
         RefusedTask: {
             /** @description The task's host, as requested. */
             host: string;
@@ -6225,65 +7403,71 @@ export interface components {
             /** @description The task's ID in Mesos. */
             task_id: string;
         };
-        /** @description The result of replacing the key. */
+        /** @description The result of replacing the key with which the cluster encrypts secrets. */
         Rekeyed: {
-            /** @description The new key. */
+            /** @description The ID of the new key. */
             key: string;
-            /** @description The secrets that no key opens. */
+            /** @description The secrets that none of the cluster's keys can decrypt. */
             lost: string[];
             /**
              * Format: int64
-             * @description The number of versions that the new key has sealed.
+             * @description The number of versions of secrets that were encrypted with the new key.
              */
             versions: number;
         };
         /** @description A job file of a release. */
         ReleaseFile: {
             /**
-             * @description `application/yaml`, `application/json` or `application/toml` [default: detected, also a
-             *     Compose file].
+             * @description The file's format: `application/yaml`, `application/json` or `application/toml`. If absent,
+             *     the format is detected from the text, which may then also be a Compose file.
              */
             content_type?: string | null;
-            /** @description The file's name in messages. */
+            /** @description The name by which error messages and warnings refer to the file. */
             name: string;
             /** @description The file's contents. */
             text: string;
             /** @description The variables of a Compose file, as the text of a `.env` file. */
             variables?: string | null;
         };
-        /** @description A job of a release. */
+        /**
+         * @description One job of a release. A release is a submission of several jobs as one unit; undoing it returns
+         *     the jobs to their earlier definitions.
+         */
         ReleaseJobRow: {
             /**
              * Format: int64
-             * @description The version that first had the definition which the release has given the job.
+             * @description The job's version as a result of the release. If several versions have the definition that
+             *     the release submitted, this is the first of them.
              */
             after: number;
             /**
              * Format: int64
-             * @description The version to which an undo returns; absent if the job was new or stopped.
+             * @description The job's version before the release, to which undoing the release returns the job; absent
+             *     if the job was new or stopped.
              */
             before?: number | null;
             blocked_by?: components["schemas"]["BlockingJob"] | null;
             /**
-             * @description Whether an undo has not returned it yet, since it keeps its routes until another job is up.
-             *     `version` is then still the one that is undone.
+             * @description Whether an undo has postponed returning this job to its earlier definition, because the job
+             *     keeps its load balancer routes until another job is up. `version` is then still the version
+             *     that is being undone.
              */
             deferred?: boolean;
             /**
              * Format: int32
-             * @description Healthy replicas with the release's definition.
+             * @description The number of healthy replicas that run the definition that the release submitted.
              */
             healthy_new: number;
             /**
              * Format: int32
-             * @description Healthy replicas with another definition.
+             * @description The number of healthy replicas that run any other definition of the job.
              */
             healthy_other: number;
             /** @description The job's name in the release's project. */
             job: string;
             /** @description What the job waits for, or why it has failed, in one line; may be empty. */
             message: string;
-            /** @description Where the job stands with the release's definition. */
+            /** @description How far the job has got with deploying the definition that the release submitted. */
             state: components["schemas"]["ReleaseJobState"];
             /** @description The job's type; absent if it was deleted. */
             type?: string | null;
@@ -6294,29 +7478,36 @@ export interface components {
             version?: number | null;
         };
         /**
-         * @description Where a job stands with the definition of a release. A batch job is `up` once it has
-         *     completed. A job is `reverted` if it has gone back by itself, and `redefined` if a caller or
-         *     an undo has given it another definition.
+         * @description How far a job has got with the definition that a release (a submission of several jobs) gave
+         *     it. `up` means that the definition is deployed, or for a batch job that it has completed. A
+         *     job is `reverted` if it has automatically returned to an earlier version, and `redefined` if
+         *     a caller or an undo of the release has given it another definition.
          * @enum {string}
          */
         ReleaseJobState: "up" | "deploying" | "failed" | "reverted" | "stopped" | "redefined";
-        /** @description What submitting a release would change. */
+        /** @description What would change if the jobs of a request were submitted together, as one release. */
         ReleasePlan: {
             /** @description The plans of the jobs, in the order of the files. */
             jobs: components["schemas"]["JobPlan"][];
             /** @description The jobs that would be stopped. */
             removals: components["schemas"]["PlannedRemoval"][];
         };
-        /** @description The job files of a release, and the jobs that leave with it. */
+        /**
+         * @description A request for a release: several jobs that are submitted together, and can be tracked and undone
+         *     as one unit. A release can also stop jobs that are no longer needed.
+         */
         ReleaseRequest: {
-            /** @description Whether the failure of one job undoes the others. */
+            /**
+             * @description Whether the cluster undoes the whole release if one of its jobs fails, by returning the jobs
+             *     to their earlier definitions.
+             */
             atomic?: boolean;
             /** @description The job files; at least one. */
             files: components["schemas"]["ReleaseFile"][];
             /**
              * Format: int64
-             * @description The version that the job must currently have; 0: the job must not exist. Requires one job,
-             *     without `removes` and `atomic`.
+             * @description The version that the job must currently have; 0: the job must not exist. Allowed only if
+             *     `files` define exactly one job, and neither `removes` nor `atomic` is set.
              */
             if_version?: number | null;
             /**
@@ -6325,31 +7516,46 @@ export interface components {
              */
             pull?: boolean;
             /**
-             * @description For names of pushed images, the digest for each platform, as a push has returned them. The
-             *     jobs of their project get exactly these, also if the name was pushed again meanwhile.
+             * @description Pins images that were pushed to the cluster: a map from image name to a map from platform to
+             *     digest, as the push returned them. The jobs of the image's project get exactly these
+             *     digests, even if another image was pushed under the same name meanwhile.
              */
             pushed?: {
                 [key: string]: {
                     [key: string]: string;
                 };
             };
-            /** @description The jobs to stop once the others are up, as `PROJECT/JOB`, or `JOB` in the project `default`. */
+            /**
+             * @description The jobs to stop once the jobs in `files` are up, each as `PROJECT/JOB`, or as `JOB` for the
+             *     project `default`.
+             */
             removes?: string[];
         };
-        /** @description A release, with where its jobs stand now. */
+        /**
+         * @description A release, with the current state of its jobs. A release is a numbered record of jobs that were
+         *     submitted together. Undoing it returns the jobs to their earlier definitions, and is itself
+         *     recorded as a new release.
+         */
         ReleaseRow: {
             /** @description The time of the submission. */
             at: components["schemas"]["Time"];
-            /** @description Whether the failure of one job undoes the others. */
+            /**
+             * @description Whether the cluster undoes the whole release if one of its jobs fails, by returning the jobs
+             *     to their earlier definitions.
+             */
             atomic: boolean;
-            /** @description The caller that has made it. */
+            /** @description The caller that submitted the release. */
             by: string;
             /**
              * Format: int64
-             * @description The number of its jobs that are left out, since the caller may not read them.
+             * @description The number of the release's jobs that this response omits, because the caller may not read
+             *     them.
              */
             hidden: number;
-            /** @description The jobs that it has changed, and the unchanged ones that were not up yet. */
+            /**
+             * @description The jobs that the release has changed, and the jobs that were submitted unchanged but were
+             *     not up yet at that time.
+             */
             jobs: components["schemas"]["ReleaseJobRow"][];
             /** @description The reason for the state, in one line; may be empty. */
             message: string;
@@ -6360,52 +7566,67 @@ export interface components {
             number: number;
             /** @description The owning project. */
             project: string;
-            /** @description The jobs that leave with it. */
+            /** @description The jobs that the release stops instead of deploying. */
             removals: components["schemas"]["RemovalRow"][];
-            /** @description `deploying` or `blocked` while it is open; then `succeeded`, `failed` or `superseded`. */
+            /**
+             * @description The release's state: `deploying` or `blocked` until it ends; then `succeeded`, `failed` or
+             *     `superseded`.
+             */
             state: components["schemas"]["ReleaseState"];
             /**
-             * @description Why it was not undone, although it is atomic and has failed; of an undo, why a job could not
-             *     return.
+             * @description Why this release was not undone automatically, although `atomic` is set and it has failed.
+             *     If this release is itself an undo: why a job could not return to its earlier definition.
              */
             undo_refusal?: string | null;
             undo_state?: components["schemas"]["ReleaseState"] | null;
             /**
              * Format: int64
-             * @description The number of the release that it undoes.
+             * @description If this release is an undo, the number of the earlier release that it undoes.
              */
             undoes?: number | null;
-            /** @description Whether it is about to be undone, because it is atomic and one of its jobs has failed. */
+            /**
+             * @description Whether the cluster is about to undo this release, because `atomic` is set and one of its
+             *     jobs has failed.
+             */
             undoing: boolean;
             /**
              * Format: int64
-             * @description The number of its last undo, which may not have succeeded.
+             * @description The number of the latest release that was made to undo this one. That undo may not have
+             *     succeeded; `undo_state` has its state.
              */
             undone_by?: number | null;
         };
         /**
-         * @description The state of a release. It is `blocked` while a job has failed or waits for an operator; a
-         *     retry can still make it succeed. It is `superseded` if a job was redefined before its end.
+         * @description The state of a release, which is a submission of several jobs as one unit. It is `blocked`
+         *     while a job has failed or waits for an operator; a retry can still make it succeed. It is
+         *     `superseded` if one of its jobs got another definition before the release ended.
          * @enum {string}
          */
         ReleaseState: "deploying" | "blocked" | "succeeded" | "failed" | "superseded";
-        /** @description A job that leaves with a release. */
+        /** @description A job that is stopped as part of a release, which is a submission of several jobs as one unit. */
         RemovalRow: {
             /**
-             * @description Why it was stopped: `replaced` or `never_up`; or before its successors were up, for their
-             *     `port`, `volume`, `host_path`, `device`, `host_name`, `quota` or `capacity`.
+             * @description Why the job was stopped. `replaced`: the release's other jobs are up. `never_up`: this job
+             *     had never been up. The values `port`, `volume`, `host_path`, `device`, `host_name`, `quota`
+             *     and `capacity` mean that it was stopped early, because a job of the release needed that
+             *     resource.
              */
             cause?: string | null;
             /** @description The job's name in the release's project. */
             job: string;
-            /** @description The state in words, with the remedy for a removal that was left undone. */
+            /**
+             * @description The state in words. If the release has ended and the job still runs, it also says what to
+             *     do.
+             */
             message: string;
             /** @description Whether the release has stopped the job. */
             state: components["schemas"]["RemovalState"];
         };
         /**
-         * @description The state of a removal. It is `left_undone` if the release has ended and the job still runs,
-         *     and `cancelled` if the job was submitted again or stopped by other means, or after an undo.
+         * @description Whether a release (a submission of several jobs) has stopped a job that it was asked to
+         *     stop. The state is `left_undone` if the release has ended and the job still runs. It is
+         *     `cancelled` if the job was submitted again or stopped by other means, or if the release was
+         *     undone.
          * @enum {string}
          */
         RemovalState: "pending" | "stopped" | "left_undone" | "cancelled";
@@ -6439,7 +7660,7 @@ export interface components {
             gpu: number;
             /**
              * Format: int64
-             * @description GPUs exactly, in thousandths of a device.
+             * @description The exact amount of GPUs, in thousandths of a device: 500 is half a GPU.
              */
             gpu_milli?: number;
             /**
@@ -6454,31 +7675,42 @@ export interface components {
             allow_damaged?: boolean;
             /** @description Another name for the restored volume. */
             name?: string | null;
-            /** @description The node [default: the one that has or had the volume]. */
+            /** @description The node on which to restore the volume [default: the node that has or had the volume]. */
             node?: string | null;
             /** @description Whether to replace the contents of a volume that exists. */
             replace?: boolean;
-            /** @description The snapshot [default: the last one of the volume]. */
+            /** @description The ID of the snapshot to restore from [default: the newest snapshot of the volume]. */
             snapshot?: string | null;
-            /** @description The volume's name in the engine, or in a job's file. */
+            /**
+             * @description The volume to restore, by its name in the container engine (such as Docker) or by its name
+             *     in a job file.
+             */
             volume: string;
         };
-        /** @description What restores have paused, until `POST /v1/snapshot/resume`. */
+        /**
+         * @description The work that is paused because a snapshot of the cluster's state was restored. A restore pauses
+         *     work that affects outside systems, such as notifications and backups, since another cluster may
+         *     still do it. `POST /v1/snapshot/resume` resumes the work.
+         */
         RestorePauseStatus: {
             /** @description The paused work, by kind; empty if nothing is paused. */
             items: components["schemas"]["PausedWork"][];
             /** @description The reason for the pause, as a clause; empty if nothing is paused. */
             message: string;
-            /** @description Whether the cluster is a rehearsal, in which a new agent resumes nothing. */
+            /**
+             * @description Whether the snapshot was restored as a drill, with the parameter `rehearsal`. Alert
+             *     receivers then stay paused even when a new agent joins the cluster, which otherwise resumes
+             *     them.
+             */
             rehearsal: boolean;
         };
-        /** @description What a restore would do, apart from ZooKeeper's tree. */
+        /** @description What restoring a snapshot of the cluster's state would do. Changes of znodes are not covered. */
         RestorePlan: {
             /** @description What is paused after the restore. */
             paused?: components["schemas"]["RestorePauseStatus"];
             /**
              * Format: int64
-             * @description The number of topics that stay as they are now.
+             * @description The number of existing topics (message queues) that the restore would leave unchanged.
              */
             topics_kept: number;
             /** @description Warnings about what the restore would lose or repeat, as sentences. */
@@ -6492,8 +7724,8 @@ export interface components {
              */
             bytes: number;
             /**
-             * @description The pushed images that no server is known to have, as `PROJECT/NAME (DIGEST)`. Snapshots
-             *     have none.
+             * @description The container images that have to be pushed to the cluster again, as `PROJECT/NAME
+             *     (DIGEST)`. No server is known to have them, and a snapshot does not contain images.
              */
             images_to_push?: string[];
             /**
@@ -6501,11 +7733,14 @@ export interface components {
              * @description The index of the log entry that restored the snapshot.
              */
             index: number;
-            /** @description The secrets that no key of this cluster opens. */
+            /** @description The restored secrets that none of this cluster's keys can decrypt. */
             lost_secrets?: string[];
             /** @description What is paused after the restore. */
             paused?: components["schemas"]["RestorePauseStatus"];
-            /** @description Warnings about topics that the restore has left as they are, although the snapshot differs. */
+            /**
+             * @description Warnings about topics (message queues) that the restore has left unchanged, although they
+             *     are different in the snapshot.
+             */
             warnings?: string[];
             /**
              * Format: int64
@@ -6515,24 +7750,28 @@ export interface components {
             zk_sessions_ended?: number | null;
             /**
              * Format: int64
-             * @description The number of sessions that continue, because the znodes are unchanged.
+             * @description The number of ZooKeeper sessions that continue, because the restore has changed no znode.
              */
             zk_sessions_kept?: number | null;
             /**
              * Format: int64
-             * @description The number of ended sessions that block new ephemeral znodes beside their own, until their
-             *     clients know that they have ended.
+             * @description The number of ZooKeeper sessions that the restore has ended, but whose clients may not know
+             *     that yet. Until such a client reconnects or times out, no ephemeral znode can be created
+             *     under the same parent as one of its session's ephemeral znodes.
              */
             zk_sessions_revoked?: number | null;
         };
-        /** @description The ACME orders that are retried. */
+        /** @description The requests for TLS certificates (ACME orders) that are being retried. */
         RetriedOrders: {
-            /** @description The host names of the orders. */
+            /** @description The host names for which a certificate is requested again. */
             hosts: string[];
         };
         /** @description A request to run steps again. */
         RetryRequest: {
-            /** @description The step from which to run again; without it, all steps that have failed. */
+            /**
+             * @description The name of the step from which the run is repeated. If absent, all steps that have failed
+             *     run again.
+             */
             from?: string | null;
         };
         /** @description A revision of a variable. */
@@ -6548,7 +7787,10 @@ export interface components {
             index: number;
             /** @description Whether the value is JSON. */
             json: boolean;
-            /** @description Whether lower layers can't change the variable. */
+            /**
+             * @description Whether the variable is locked, so that the projects or jobs that inherit it can't override
+             *     it.
+             */
             locked: boolean;
             /**
              * Format: int64
@@ -6565,9 +7807,12 @@ export interface components {
         };
         /** @description A role. */
         RoleRow: {
-            /** @description The role's bindings that the caller may see. */
+            /**
+             * @description The bindings that grant this role to users, groups, tokens and others, as far as the caller
+             *     may see them.
+             */
             bindings: components["schemas"]["BindingRow"][];
-            /** @description Whether the role is one of the four that every cluster has. */
+            /** @description Whether the role is one of the four predefined roles that every cluster has. */
             built_in: boolean;
             /** @description The role's name. */
             name: string;
@@ -6578,34 +7823,60 @@ export interface components {
         RollbackRequest: {
             /**
              * Format: int64
-             * @description The version to roll back to [default: the last healthy one that differs from the current
-             *     one, and is not of a release that failed and was undone].
+             * @description The version to roll back to [default: the last healthy version that differs from the current
+             *     one]. The default skips versions that were part of a release (a submission of several jobs
+             *     together) that failed and was undone.
              */
             version?: number | null;
         };
-        /** @description A request to roll a source back. */
+        /**
+         * @description A request to return a source (a Git repository from which orch deploys) to a commit that it
+         *     applied earlier.
+         */
         RollbackSource: {
-            /** @description Whether a source with `separate` may give jobs empty volumes in place of those with data. */
+            /**
+             * @description Whether to apply the commit even if jobs then get new, empty volumes in place of volumes
+             *     with data, as after renaming a directory. Only a source with the setting `separate` needs
+             *     this confirmation.
+             */
             accept_empty?: boolean;
-            /** @description Whether to prune what that commit does not have, however much would be removed. */
+            /**
+             * @description Whether to stop the jobs and remove the other objects that the earlier commit does not
+             *     define, regardless of how many they are.
+             */
             prune?: boolean;
-            /** @description The start of the ID of an applied commit [default: the previous healthy release]. */
+            /**
+             * @description The ID, or its first characters, of the earlier applied commit to return to [default: the
+             *     last earlier commit that was healthy].
+             */
             to?: string | null;
         };
         /** @description A request to replace the certificate authority. */
         RotateRequest: {
-            /** @description How long the current authority is still trusted; absent: 24 hours. */
+            /**
+             * @description How long the current authority is still trusted after it has been replaced. If this is
+             *     absent, it is trusted for 24 hours.
+             */
             keep?: string | null;
         };
-        /** @description A port of a job that is exposed through proxies. */
+        /** @description A route: a port of a job that is exposed through proxies, which are orch's load balancers. */
         RouteRow: {
-            /** @description The groups of proxies that serve the route, beside the proxies without a group. */
+            /**
+             * @description The names of the groups of proxies that serve the route. Proxies that belong to no group
+             *     serve it too.
+             */
             groups: string[];
             /** @description The job. */
             job: string;
-            /** @description The `mode` of the job file, for example `http`. */
+            /**
+             * @description How proxies handle the route's traffic: the value of the key `mode` in the job file, for
+             *     example `http`.
+             */
             mode: string;
-            /** @description The places where the port is exposed: a host name with a path, or `port 10000`. */
+            /**
+             * @description Where clients reach the route on the proxies. Each entry is a host name with a path, or a
+             *     port of the proxies, written like `port 10000`.
+             */
             places: string[];
             /** @description The port's name. */
             port: string;
@@ -6623,25 +7894,41 @@ export interface components {
             ready: number;
             /** @description The job-file keys of the rules that the route uses, for example `rate_limit`. */
             rules: string[];
-            /** @description The URLs of the places that have a host name, by place, while a proxy serves them. */
+            /**
+             * @description A map from each entry of `places` that has a host name to its URL. An entry is present only
+             *     while a proxy serves it.
+             */
             urls?: {
                 [key: string]: string;
             };
         };
-        /** @description A rule file that was stored or tested. */
+        /**
+         * @description The result of storing or testing a Prometheus rule file. A test evaluates the file's rules
+         *     against past metrics, to show which alerts would have fired.
+         */
         RuleFileReport: {
-            /** @description The alerts that would have fired; only in a test. */
+            /**
+             * @description The alerts that would have fired in the tested period. Filled only when the file is tested,
+             *     not when it is stored.
+             */
             alerts: components["schemas"]["AlertRow"][];
-            /** @description The reasons why rules fail; only in a test. */
+            /**
+             * @description The reasons why rules of the file could not be evaluated. Filled only when the file is
+             *     tested, not when it is stored.
+             */
             errors: string[];
             /** @description The file's name. */
             file: string;
             /**
              * Format: int64
-             * @description The number of further alerts that are not listed; only in a test.
+             * @description The number of further alerts that would have fired, but are left out of the list `alerts`.
+             *     Counted only when the file is tested.
              */
             more: number;
-            /** @description The file's project; null: its rules see the whole cluster. */
+            /**
+             * @description The project to which the file belongs. Null if it belongs to the cluster, so that its rules
+             *     see the metrics of the whole cluster.
+             */
             project?: string | null;
             /**
              * Format: int64
@@ -6651,7 +7938,7 @@ export interface components {
             /** @description Warnings about the file, for example about metrics that have no series. */
             warnings: string[];
         };
-        /** @description A run in a list. */
+        /** @description A run, which is one numbered execution of a workflow, as it appears in a list. */
         RunRow: {
             /** @description The ID of the Git commit that the run is for. */
             commit?: string | null;
@@ -6688,13 +7975,16 @@ export interface components {
              * @description The number of steps that have ended.
              */
             steps_ended: number;
-            /** @description The text of `message` without the command that lets the run continue, if it ends with one. */
+            /**
+             * @description A shorter form of `message`, for the case that `message` ends by suggesting a command with
+             *     which to continue the run: the same text without that command.
+             */
             summary?: string | null;
             /** @description The scheduled time that the run is for, with the offset of the schedule's zone. */
             time?: string | null;
             /**
-             * @description The trigger that started the run: `hand`, `schedule`, `webhook`, `run`, `variable`,
-             *     `completed`, `failed`, `deployed`, `push` or `backfill`.
+             * @description What started the run: `hand` (a manual request), `schedule`, `webhook`, `run` (another run),
+             *     `variable`, `completed`, `failed`, `deployed`, `push` (a Git commit) or `backfill`.
              */
             trigger: string;
             /**
@@ -6703,7 +7993,10 @@ export interface components {
              */
             version: number;
         };
-        /** @description The reply to a call of a webhook that has started no run, because of `overlap: skip`. */
+        /**
+         * @description The reply to a webhook call that started no run, because the workflow has `overlap: skip` and an
+         *     earlier run is still active.
+         */
         RunSkipped: {
             /** @description The reason why no run was started. */
             message: string;
@@ -6720,11 +8013,14 @@ export interface components {
          * @enum {string}
          */
         RunState: "queued" | "running" | "succeeded" | "failed" | "cancelled";
-        /** @description A run with its steps. */
+        /** @description A run, which is one numbered execution of a workflow, with its steps. */
         RunStatus: components["schemas"]["RunRow"] & {
             /** @description The run's inputs. */
             inputs: Record<string, never>;
-            /** @description The hash of the run's ledger so far. */
+            /**
+             * @description The hash of the latest entry in the run's ledger, the hash-chained log of what has happened
+             *     in the run.
+             */
             ledger: string;
             /** @description The run's outputs, once it has succeeded. */
             outputs?: Record<string, never>;
@@ -6733,20 +8029,24 @@ export interface components {
             /** @description The run's steps, in the order of the job file. */
             tree: components["schemas"]["StepRow"][];
         };
-        /** @description A run. */
+        /** @description A run (one execution) of a workflow. */
         RunView: {
             /**
-             * @description The cells, by step and number. At most 200 of each step: first those that have not
-             *     succeeded.
+             * @description The cells of the run's steps, by step and cell number. A cell is the execution of a step for
+             *     one combination of its `matrix` values. At most 200 cells of each step are included,
+             *     preferring those that have not succeeded.
              */
             cells: {
                 [key: string]: {
                     [key: string]: components["schemas"]["CellRow"];
                 };
             };
-            /** @description The run's status; the steps are in `steps`. */
+            /** @description The run's status. Its steps are not included here, but in this view's field `steps`. */
             status: components["schemas"]["RunStatus"];
-            /** @description The run's steps, by position in the job file; their cells are in `cells`. */
+            /**
+             * @description The run's steps, by their position in the job file. The individual executions of each step
+             *     are not included here, but in this view's field `cells`.
+             */
             steps: {
                 [key: string]: components["schemas"]["StepRow"];
             };
@@ -6766,8 +8066,8 @@ export interface components {
                 [key: string]: components["schemas"]["GateLine"];
             };
             /**
-             * @description The runs, by project and ID. If there are more than 1000: those that have not ended, then
-             *     the newest.
+             * @description The runs, by project and ID. At most 1000 are included: first the runs that have not ended,
+             *     then the newest of the others.
              */
             runs: {
                 [key: string]: components["schemas"]["RunRow"];
@@ -6778,7 +8078,7 @@ export interface components {
             };
             /**
              * Format: int32
-             * @description The number of all runs.
+             * @description The total number of runs, including those that are left out of `runs`.
              */
             total: number;
         };
@@ -6810,9 +8110,12 @@ export interface components {
         SecretRow: {
             /** @description The jobs that use the secret; only for the newest version. */
             jobs?: string[];
-            /** @description The key of the keyring that has sealed the version. */
+            /** @description The ID of the key, in the cluster's keyring, with which this version is encrypted. */
             key: string;
-            /** @description Whether the cluster lacks the key that has sealed the version. */
+            /**
+             * @description Whether the cluster lacks the key with which this version is encrypted, so that the value
+             *     can't be read.
+             */
             lost: boolean;
             /** @description The secret's name. */
             name: string;
@@ -6828,19 +8131,22 @@ export interface components {
             /** @description The caller that wrote the version. */
             written_by: string;
         };
-        /** @description The result of a write. */
+        /** @description The result of writing a secret. */
         SecretWritten: {
             /** @description Whether the write has created a new version. */
             changed: boolean;
             /** @description The deployments that bring the value to jobs; absent if there are none. */
             deployments?: components["schemas"]["ValueDeployments"];
-            /** @description The jobs whose replicas are replaced. */
+            /** @description The jobs whose replicas are replaced so that they get the new value. */
             restarted: string[];
-            /** @description The jobs whose replicas get a signal. */
+            /**
+             * @description The jobs whose replicas keep running, and get a signal such as SIGHUP because of the new
+             *     value.
+             */
             signalled: string[];
             /**
              * Format: int64
-             * @description The version that has the value.
+             * @description The version of the secret that has the written value.
              */
             version: number;
         };
@@ -6860,8 +8166,9 @@ export interface components {
             applied_index?: number | null;
             /**
              * Format: int64
-             * @description The milliseconds by which the server's clock is ahead of cluster time; negative: behind.
-             *     Absent if the server is unreachable, or of an older release.
+             * @description The milliseconds by which the server's clock is ahead of cluster time, the common clock that
+             *     the leader keeps; negative if it is behind. Absent if the server is unreachable, or runs an
+             *     older release of orch.
              */
             clock_ahead_ms?: number | null;
             fault?: components["schemas"]["ServerFault"] | null;
@@ -6869,8 +8176,8 @@ export interface components {
             fault_message?: string | null;
             /**
              * Format: int32
-             * @description The newest log format that the server supports; absent if it is unreachable. The cluster
-             *     uses the newest format that all servers support.
+             * @description The newest version of the Raft log's data format that the server supports; absent if it is
+             *     unreachable. The cluster uses the newest format that all servers support.
              */
             format?: number | null;
             /** @description The ID of the server's data directory, as 16 hexadecimal digits. */
@@ -6917,7 +8224,7 @@ export interface components {
             job: string;
             /**
              * Format: double
-             * @description Seconds within which half of the responses began; absent without any.
+             * @description The median time until a response began, in seconds; absent if there were no responses.
              */
             median?: number | null;
             /** @description The port's name. */
@@ -6936,7 +8243,7 @@ export interface components {
             retries: number;
             /**
              * Format: double
-             * @description Seconds within which 99 % of the responses began.
+             * @description The 99th percentile of the time until a response began, in seconds.
              */
             slowest?: number | null;
         };
@@ -6948,24 +8255,31 @@ export interface components {
             /** @description Ports of services, the busiest first. */
             services: components["schemas"]["ServiceUse"][];
         };
-        /** @description A session of a browser. */
+        /**
+         * @description A login session of a browser. Its credential has two halves: one is set as a cookie, and the
+         *     other is in this reply.
+         */
         SessionOpened: {
             /**
-             * @description One half of the session, for the header `Orch-Session` of later requests. The cookie has the other;
-             *     neither is of use alone.
+             * @description The half of the session's credential that later requests must send in the header
+             *     `Orch-Session`. The other half is in the cookie, and a request needs both.
              */
             session: string;
         };
-        /** @description Changes of a project's budget; what is not named stays. */
+        /**
+         * @description Changes of a project's budget, which limits what its workflows may spend in each period.
+         *     Settings that are left out are not changed.
+         */
         SetBudget: {
             /**
-             * @description The action at a limit: with `fail` runs fail, and with `approve` they wait for a higher
-             *     limit or the next period.
+             * @description What happens to the project's runs when a limit is reached. With `fail`, they fail. With
+             *     `approve`, they wait until the limit is raised or the next period begins.
              * @default null
              */
             else: string | null;
             /**
-             * @description Limits by name; null removes one.
+             * @description The new limits, by the name of the amount that they limit, such as `cost`. Null removes a
+             *     limit.
              * @default {}
              */
             limits: {
@@ -6977,36 +8291,45 @@ export interface components {
              */
             period: string | null;
             /**
-             * @description The percentages of a limit that cause a warning.
+             * @description The percentages of a limit at which a warning is given when spending reaches them.
              * @default null
              */
             warn: number[] | null;
         };
-        /** @description The result of setting cluster time. */
+        /**
+         * @description The result of setting cluster time, the common clock by which schedules, deadlines and tokens
+         *     are measured.
+         */
         SetTimeReply: {
             /** @description Cluster time now. */
             cluster_time: components["schemas"]["Time"];
             /**
              * Format: int64
-             * @description The milliseconds by which cluster time was moved; negative: back. 0: it was close to the
-             *     clocks.
+             * @description The milliseconds by which cluster time was moved forward; negative if it was moved back. It
+             *     is 0 if cluster time was already close to the servers' clocks.
              */
             moved_ms: number;
         };
-        /** @description Answers to deliveries. */
+        /** @description A consumer's request to acknowledge or reject messages that a subscription has delivered to it. */
         SettleRequest: {
-            /** @description The answers, in order; each is applied or refused by itself. */
+            /**
+             * @description One acknowledgement or rejection for each message, in order. Each is applied or refused
+             *     independently of the others.
+             */
             answers: components["schemas"]["DeliveryAnswer"][];
         };
-        /** @description A silence. */
+        /** @description A silence, which mutes the notifications of matching alerts for some time. */
         SilenceRow: {
-            /** @description The name of the alerts; empty: any. */
+            /** @description The name of the alerts that are silenced. If it is empty, alerts of any name match. */
             alert: string;
-            /** @description The reason. */
+            /** @description The reason for the silence, as its creator gave it. */
             comment: string;
             /** @description The caller that created the silence. */
             created_by: string;
-            /** @description Further conditions in Alertmanager's syntax, for example `severity=~"page|critical"`. */
+            /**
+             * @description Further conditions on an alert's labels, which it must meet to be silenced. They use
+             *     Alertmanager's syntax, for example `severity=~"page|critical"`.
+             */
             filters?: string[];
             /**
              * Format: int64
@@ -7022,28 +8345,41 @@ export interface components {
             matchers: {
                 [key: string]: string;
             };
-            /** @description The silence's project; none: it applies to the whole cluster. */
+            /** @description The project whose alerts are silenced. Null if the silence applies to the whole cluster. */
             project?: string | null;
             starts_at?: components["schemas"]["Time"] | null;
             /** @description The time when the silence expires. */
             until: components["schemas"]["Time"];
-            /** @description Warnings about conditions that probably don't select what was meant. */
+            /**
+             * @description Warnings about label conditions in `matchers` or `filters` that probably don't select the
+             *     intended alerts.
+             */
             warnings?: string[];
         };
-        /** @description A variable that defines a key. */
+        /**
+         * @description A variable that contributes a value for a key (a path such as `cache/host`) in one of three
+         *     layers: the cluster, a project, which inherits from the cluster, or a job, which inherits from
+         *     its project.
+         */
         Source: {
             /**
-             * @description The variable's effect on the value: `used`, `partly used`, `overridden` by a lower layer, or
-             *     `ignored` because of a lock.
+             * @description The variable's effect on the key's final value: `used`, `partly used`, `overridden` by a
+             *     more specific layer, or `ignored` because a layer that it inherits from has locked the key.
              */
             effect: string;
             /** @description The variable's layer: `cluster`, `project` or `job`. */
             layer: string;
-            /** @description Whether lower layers can't change the variable. */
+            /**
+             * @description Whether the variable is locked, so that the projects or jobs that inherit it can't override
+             *     it.
+             */
             locked: boolean;
-            /** @description The project or the job; empty for the cluster. */
+            /**
+             * @description The name of the project or job that the variable belongs to; empty for a variable of the
+             *     cluster.
+             */
             name: string;
-            /** @description The variable. */
+            /** @description The variable's path. */
             path: string;
             /**
              * Format: int64
@@ -7053,9 +8389,15 @@ export interface components {
             /** @description The variable's value for the key. */
             value: Record<string, never>;
         };
-        /** @description What a requested sync would change. */
+        /**
+         * @description What would change if a source (a Git repository from which orch deploys) were asked to sync,
+         *     that is to apply its commit, now.
+         */
         SourceDiff: {
-            /** @description Whether pruning needs a confirmation. */
+            /**
+             * @description Whether so much has left the repository that removing it from the cluster needs a
+             *     confirmation: a sync request with `prune`.
+             */
             blocked: boolean;
             /** @description The commit that the sync would apply. */
             commit: components["schemas"]["CommitRow"];
@@ -7066,16 +8408,20 @@ export interface components {
             /** @description Warnings about the commit's files. */
             warnings: string[];
         };
-        /** @description One change of a sync. */
+        /**
+         * @description A change to one object, such as a job, that a sync would make. A sync applies a commit of a Git
+         *     repository to a project.
+         */
         SourceDiffRow: {
             /**
-             * @description The action on the item: `create`, `update`, `start`, `adopt` (it exists as defined),
-             *     `prune`, or `orphan` (it is no longer in the repository, and stays).
+             * @description What the sync does with the object: `create`, `update`, `start`, `adopt` (it already exists
+             *     as defined, and is managed from the repository from now on), `prune` (it has left the
+             *     repository, and is stopped or removed), or `orphan` (it has left the repository, but stays).
              */
             action: string;
             /** @description The caller whose change by hand the sync undoes. */
             changed_by?: string | null;
-            /** @description The changed fields, if the caller may read this kind. */
+            /** @description The fields that would change; only if the caller may read objects of this kind. */
             changes: components["schemas"]["FieldChange"][];
             /** @description The file that defines the item; empty if none does. */
             file: string;
@@ -7085,11 +8431,15 @@ export interface components {
             name: string;
         };
         /**
-         * @description The kind of an item that a source declares.
+         * @description The kind of an object that is defined in a source, a Git repository from which orch deploys.
+         *     `rules` are alert rules.
          * @enum {string}
          */
         SourceItemKind: "job" | "variable" | "policy" | "rules";
-        /** @description Something that a source owns. */
+        /**
+         * @description A job, variable, policy or set of alert rules that is managed by a source, a Git repository from
+         *     which orch deploys.
+         */
         SourceItemRow: {
             changed_at?: components["schemas"]["Time"] | null;
             /** @description The caller that has changed the item by hand. */
@@ -7104,11 +8454,13 @@ export interface components {
             state: components["schemas"]["SourceItemState"];
         };
         /**
-         * @description Whether an item of a source is as its repository declares it.
+         * @description Whether an object is as it is defined in its source, the Git repository from which orch
+         *     deploys it. `drifted`: it was changed by hand. `reverted`: its deployment was reverted.
+         *     `orphaned`: it is no longer in the repository.
          * @enum {string}
          */
         SourceItemState: "synced" | "drifted" | "reverted" | "orphaned";
-        /** @description Why a commit is refused. */
+        /** @description A reason why a commit of a Git repository can't be applied, such as an error in a job file. */
         SourceProblem: {
             /**
              * Format: int32
@@ -7127,10 +8479,13 @@ export interface components {
             /** @description The position and the message as one line. */
             text: string;
         };
-        /** @description A source in a list. */
+        /**
+         * @description A source, as it appears in a list. A source is a Git repository that orch polls, and whose job
+         *     files it applies to a project (GitOps). Applying a commit is called a sync.
+         */
         SourceRow: {
             commit?: components["schemas"]["CommitRow"] | null;
-            /** @description Why the last request has ended without a sync. */
+            /** @description Why the last request for a sync or rollback has ended without a sync. */
             declined?: string | null;
             /** @description The URL of the repository. */
             git: string;
@@ -7139,7 +8494,11 @@ export interface components {
              *     before the first sync.
              */
             health: string;
-            /** @description Whether `target` is applied and its work has succeeded, without drift, reverts or blocked pruning. */
+            /**
+             * @description Whether the cluster matches the commit that the source should run (`target`). That means
+             *     that the commit is applied, its batch jobs and workflow runs have succeeded, nothing was
+             *     changed by hand or reverted, and no removal waits for a confirmation.
+             */
             in_sync: boolean;
             /**
              * Format: int32
@@ -7168,41 +8527,67 @@ export interface components {
             synced_at?: components["schemas"]["Time"] | null;
             /** @description The ID of the commit that the source should run. */
             target?: string | null;
-            /** @description Why a batch job or the pipeline of `commit` has failed. */
+            /**
+             * @description Why a batch job of the last applied commit, or a workflow run that this commit started, has
+             *     failed.
+             */
             work_error?: string | null;
-            /** @description Whether batch jobs or runs of `commit` are under way, other than at a gate. */
+            /**
+             * @description Whether batch jobs or workflow runs of the last applied commit are in progress. A run that
+             *     waits at a gate, such as an approval step, does not count.
+             */
             working?: boolean;
         };
         /**
-         * @description The state of a source or a preview. Only a preview without a source is `waiting`, `refused`
-         *     or `ended`.
+         * @description The state of a source (a Git repository from which orch deploys), or of a preview (a
+         *     temporary deployment of one branch). `out_of_sync`: a commit has yet to be requested or
+         *     promoted. `drifted`: something was changed by hand. `held`: the source was rolled back.
+         *     `blocked`: removing what has left the repository needs a confirmation. `unreachable`: the
+         *     Git server fails, or lacks the ref. `waiting`, `refused` and `ended` occur only for a branch
+         *     whose preview does not exist at present.
          * @enum {string}
          */
         SourceRowState: "pending" | "syncing" | "deploying" | "synced" | "out_of_sync" | "drifted" | "reverted" | "blocked" | "held" | "suspended" | "failed" | "unreachable" | "waiting" | "refused" | "ended";
-        /** @description A source with what it owns, and its history. */
+        /**
+         * @description A source, with the objects that it manages and its history. A source is a Git repository that
+         *     orch polls, and whose job files it applies to a project (GitOps). Applying a commit is called a
+         *     sync.
+         */
         SourceStatus: components["schemas"]["SourceRow"] & {
             healthy_since?: components["schemas"]["Time"] | null;
             /** @description The source's syncs, newest first. */
             history: components["schemas"]["SyncRow"][];
             /** @description Whether the source has a secret for webhooks. */
             hook: boolean;
-            /** @description The items that the source owns. */
+            /** @description The jobs, variables, policies and alert rules that the source manages. */
             items: components["schemas"]["SourceItemRow"][];
-            /** @description Why the last result was not delivered. */
+            /** @description Why the last result of a sync could not be posted to the URL of the setting `notify`. */
             notify_error?: string | null;
-            /** @description The source whose preview this one is, as `PROJECT/NAME`. */
+            /**
+             * @description If this source deploys the preview of a branch: the source that created the preview, as
+             *     `PROJECT/NAME`.
+             */
             preview_of?: string | null;
-            /** @description The branches that match the source's pattern of previews. */
+            /**
+             * @description The source's previews: the branches that match its pattern for previews, and so get a
+             *     temporary project of their own.
+             */
             previews: components["schemas"]["PreviewRow"][];
-            /** @description The reason why `previews` is outdated or incomplete. */
+            /** @description The reason why the list of branches in `previews` is outdated or incomplete. */
             previews_error?: string | null;
-            /** @description The reasons why `target` is refused. */
+            /**
+             * @description The reasons why the commit that the source should run (`target`) can't be applied, such as
+             *     errors in its files.
+             */
             problems: components["schemas"]["SourceProblem"][];
-            /** @description The caller that has last put the source, and whose permissions it can't exceed. */
+            /**
+             * @description The caller that last wrote the source's settings. The source never has more permissions than
+             *     this caller had.
+             */
             put_by: string;
             /**
-             * @description A warning about the access that `put_by` has lost since it put the source, if the source is
-             *     not suspended for that.
+             * @description A warning that the caller who last wrote the source's settings (`put_by`) has lost access
+             *     since then. Absent if the source was suspended because of that loss.
              */
             put_by_warning?: string | null;
             /** @description The roles that are bound to the source. */
@@ -7213,11 +8598,15 @@ export interface components {
             suspended: boolean;
             suspended_until?: components["schemas"]["Time"] | null;
         };
-        /** @description What a project, a workflow, a run or a step has spent. */
+        /**
+         * @description What a project, a workflow, one run of a workflow, or one step has spent. Spending is counted in
+         *     named amounts: `cost` is money, and steps can report others, such as `tokens`. A budget sets
+         *     limits on these amounts.
+         */
         Spending: {
-            /** @description The workflow; empty for a whole project. */
+            /** @description The name of the workflow. Empty if the row covers a whole project. */
             job: string;
-            /** @description The limits of the budget, by name; empty if there is no budget. */
+            /** @description The budget's limit for each amount, by the amount's name. Empty if there is no budget. */
             limits: {
                 [key: string]: number;
             };
@@ -7227,63 +8616,90 @@ export interface components {
             period?: string | null;
             /** @description The project. */
             project: string;
-            /** @description The amounts that running steps have left of their estimates. */
+            /**
+             * @description The amounts that running steps are still expected to spend, by name: their estimated
+             *     spending minus what they have spent so far.
+             */
             reserved: {
                 [key: string]: number;
             };
             /**
              * Format: int32
-             * @description The number of the run; none for several.
+             * @description The number of the workflow's run. Null if the row covers several runs.
              */
             run?: number | null;
-            /** @description The amounts by name: `cost`, and what steps have reported. */
+            /**
+             * @description The amounts spent, by name: `cost`, and any amounts that steps have reported, such as
+             *     `tokens`.
+             */
             spent: {
                 [key: string]: number;
             };
-            /** @description The step; empty for all. */
+            /** @description The name of the step. Empty if the row covers all steps. */
             step: string;
         };
-        /** @description A setting that goes on acting for its author, such as a backup, a receiver or a webhook. */
+        /**
+         * @description A standing order: a setting that keeps acting on behalf of the caller that wrote it, its author.
+         *     Examples are a scheduled backup, an alert receiver and a webhook.
+         */
         StandingOrderRow: {
-            /** @description The order's author; none if it was put before release 0.5.0, or without a token. */
+            /**
+             * @description The caller that wrote the setting; null if it was written before orch 0.5.0, or without a
+             *     token.
+             */
             author?: string | null;
-            /** @description What the author has lost since, in words. */
+            /**
+             * @description The access that the author has lost since writing the setting, in words; null if there is no
+             *     such loss.
+             */
             loss?: string | null;
             /** @description The order's kind and name, in words. */
             order: string;
             /** @description The order's project; none if it belongs to the cluster. */
             project?: string | null;
-            /** @description Whether that loss suspends the order. */
+            /** @description Whether the order is suspended because its author has lost access. */
             suspended: boolean;
-            /** @description The command that makes its caller the order's author. */
+            /** @description A command with which to take the order over: the caller that runs it becomes the new author. */
             takeover: string;
         };
-        /** @description A request to start a backfill. */
+        /**
+         * @description A request to start a backfill, which runs a scheduled workflow once for each time that its
+         *     schedule has in a past period.
+         */
         StartBackfill: {
-            /** @description The first day or time, in the zone of the schedule, for example `2026-06-01`. */
+            /**
+             * @description The first day or time of the period, in the time zone of the workflow's schedule, for
+             *     example `2026-06-01`.
+             */
             from: string;
-            /** @description Values for inputs, instead of those of the trigger. */
+            /**
+             * @description Values for the workflow's inputs, by name. They override the values that the workflow's
+             *     trigger sets.
+             */
             inputs?: Record<string, never>;
             /** @description The workflow. */
             job: string;
-            /** @description Whether cached steps run too. */
+            /** @description Whether to run every step, even one that could reuse the cached result of an earlier run. */
             no_cache?: boolean;
             /**
              * Format: int32
              * @description How many runs may run at the same time; 1 by default.
              */
             parallel?: number | null;
-            /** @description The last day or time, inclusive. */
+            /** @description The last day or time of the period, inclusive. */
             until: string;
         };
         /** @description What would keep the jobs of a job file from starting. */
         StartPlanReply: {
             /** @description Why no node could run a job or one of its steps; empty if each fits a node. */
             placement: string[];
-            /** @description Why the triggers of a job would start no run, for example since it is paused. */
+            /**
+             * @description The reasons why a workflow's triggers, such as its schedule, would start no run, for example
+             *     because the workflow is paused.
+             */
             triggers: string[];
         };
-        /** @description A request to restart a server with the program that it has received. */
+        /** @description A request to restart a server with the orch executable that was uploaded to it. */
         StartProgram: {
             /** @description The SHA-256 of the received program. */
             sha256: string;
@@ -7294,17 +8710,29 @@ export interface components {
             inputs?: Record<string, never>;
             /** @description The workflow. */
             job: string;
-            /** @description Whether cached steps run too, also those of the workflows that the run starts. */
+            /**
+             * @description Whether to execute steps even if a cached result exists for them. This also applies to the
+             *     workflows that the run starts.
+             */
             no_cache?: boolean;
         };
         /**
-         * @description What a step of a workflow does.
+         * @description What a step of a workflow does. `task` runs a container or process, `job` starts or deploys
+         *     another job, and `publish` sends a message to a topic. The others wait: `approve` for an
+         *     approval, `signal` for a signal sent through the API, `sleep` for a time, and `check` for a
+         *     condition.
          * @enum {string}
          */
         StepKind: "task" | "job" | "publish" | "approve" | "signal" | "sleep" | "check";
-        /** @description A step of a run. */
+        /**
+         * @description A step in a run of a workflow. A step with a `matrix` executes once for each combination of the
+         *     matrix's values, and each such execution is called a cell. A step without a matrix has one cell.
+         */
         StepRow: {
-            /** @description The values that an approval or signal must provide, with their types. */
+            /**
+             * @description If the step waits for an approval or a signal: the names of the values that the approval or
+             *     signal must provide, each with its type.
+             */
             answers?: {
                 [key: string]: string;
             };
@@ -7329,19 +8757,19 @@ export interface components {
             /** @description The kind of the step. */
             kind: components["schemas"]["StepKind"];
             /**
-             * @description The text of `message` without the time until the next attempt; only while the step is
-             *     retrying.
+             * @description Why the last attempt failed: the text of `message` without the time until the next attempt.
+             *     Present only while the step's state is `retrying`.
              */
             last_failure?: string | null;
             /** @description The reason why the step is in its state, or what it waits for; may be empty. */
             message: string;
-            /** @description The steps that this one needs. */
+            /** @description The names of the steps that this step depends on. */
             needs: string[];
             /** @description A stable code for `message`, if it has one. */
             reason_code?: string | null;
             /**
-             * @description The step's cells; those that have not succeeded come first, and at most 200 are shown.
-             *     Without a matrix, the only one.
+             * @description The step's cells, at most 200; those that have not succeeded come first. A step without a
+             *     matrix has exactly one.
              */
             shown: components["schemas"]["CellRow"][];
             started_at?: components["schemas"]["Time"] | null;
@@ -7349,36 +8777,50 @@ export interface components {
             state: components["schemas"]["StepRowState"];
             /** @description The step's name. */
             step: string;
-            /** @description The text of `message` without the command that lets the run continue, if it ends with one. */
+            /**
+             * @description A shorter form of `message`, for the case that `message` ends by suggesting a command with
+             *     which to continue the run: the same text without that command.
+             */
             summary?: string | null;
         };
         /**
-         * @description The state of a step of a run, or of one cell of its matrix.
+         * @description The state of a step in a run of a workflow, or of one cell: the step's execution for one
+         *     combination of the values in its `matrix`.
          * @enum {string}
          */
         StepRowState: "pending" | "queued" | "running" | "retrying" | "waiting" | "succeeded" | "failed" | "skipped" | "cancelled";
-        /** @description The submitted jobs. */
+        /**
+         * @description The result of submitting job files. Several jobs of a project that are submitted together form a
+         *     release, which has a number and can be undone as a whole. A release can also name jobs to
+         *     remove, which it stops once its other jobs are up.
+         */
         SubmitReply: {
             /** @description The jobs, one per document of the job file, in order. */
             jobs: components["schemas"]["SubmittedJob"][];
             /**
-             * @description The jobs, as `PROJECT/JOB`, that were to leave with an earlier release of these jobs, and keep
-             *     running since that has ended.
+             * @description The jobs, as `PROJECT/JOB`, that an earlier release of the submitted jobs should have
+             *     removed. They are still running, because that release ended before it had stopped them.
              */
             left_undone?: string[];
             /**
-             * @description The release of each project. There is none for a single job, if nothing is left to do, or if
-             *     the jobs were submitted one by one.
+             * @description The release that the submission has created in each project. No release is created for a
+             *     single job, if there is nothing left to do, or if the server submitted the jobs one by one.
              */
             releases?: components["schemas"]["SubmittedRelease"][];
-            /** @description The jobs that leave and were stopped at once, since the others were submitted one by one. */
+            /**
+             * @description The jobs that the request asked to remove, and that were stopped immediately. This happens
+             *     if the server submitted the other jobs one by one instead of as a release.
+             */
             stopped?: string[];
         };
         /** @description A submitted job. */
         SubmittedJob: {
             /** @description Whether the submission created this version. */
             changed: boolean;
-            /** @description The image names that stand for another image in this version, as in a plan. */
+            /**
+             * @description The image names that resolve to a different image in this version than before, each reported
+             *     as a changed field.
+             */
             image_changes?: components["schemas"]["FieldChange"][];
             /** @description The job's name in its project. */
             job: string;
@@ -7397,9 +8839,15 @@ export interface components {
             /** @description Warnings, for example that no node fits the job. */
             warnings: string[];
         };
-        /** @description The release that a submission has made or continues. */
+        /**
+         * @description The release that tracks the submitted jobs. A release is a numbered record of jobs that were
+         *     submitted together, by which they can be followed and undone as one unit.
+         */
         SubmittedRelease: {
-            /** @description Whether the submission has made it; otherwise an earlier one of the same jobs has. */
+            /**
+             * @description Whether this request created the release. If false, an earlier submission of the same jobs
+             *     created it, and that release continues.
+             */
             created: boolean;
             /**
              * Format: int64
@@ -7409,7 +8857,10 @@ export interface components {
             /** @description The owning project. */
             project: string;
         };
-        /** @description A subscription of a topic. */
+        /**
+         * @description A subscription of a topic (a message queue). It gets each message at least once, and its
+         *     consumers share the work. A message that can't be processed is set aside as a dead letter.
+         */
         SubscriptionRow: {
             /** @description The time that a consumer has to acknowledge a delivery. */
             ack_wait: string;
@@ -7420,7 +8871,7 @@ export interface components {
             acked: number;
             /**
              * Format: int64
-             * @description Messages that are neither acknowledged nor dead.
+             * @description The number of messages that are not acknowledged yet, without dead letters.
              */
             backlog: number;
             /**
@@ -7430,14 +8881,18 @@ export interface components {
             dead: number;
             /**
              * Format: int64
-             * @description The part of the backlog that waits for its delay.
+             * @description The number of messages in the backlog that can't be delivered until their delay has passed.
              */
             delayed: number;
-            /** @description Patterns of subjects; empty: all. */
+            /**
+             * @description The patterns of the subjects whose messages the subscription gets; empty if it gets all
+             *     messages.
+             */
             filters: string[];
             /**
              * Format: int64
-             * @description The part of the backlog that consumers have.
+             * @description The number of messages in the backlog that were delivered to a consumer, and await its
+             *     acknowledgement.
              */
             in_flight: number;
             /**
@@ -7449,7 +8904,8 @@ export interface components {
             name: string;
             /**
              * Format: int64
-             * @description How long the oldest message has been due.
+             * @description The seconds for which the oldest unacknowledged message has been due for delivery; 0 if no
+             *     message is due.
              */
             oldest_seconds: number;
             /** @description The project that consumes. */
@@ -7463,7 +8919,7 @@ export interface components {
              */
             ack_wait: string | null;
             /**
-             * @description Patterns of subjects [default: all].
+             * @description The patterns of the subjects whose messages the subscription gets [default: all].
              * @default null
              */
             filters: string[] | null;
@@ -7480,18 +8936,27 @@ export interface components {
              */
             start: string | null;
         };
-        /** @description A request to suspend a source. */
+        /**
+         * @description A request to suspend a source (a Git repository from which orch deploys), so that it applies no
+         *     commits and does not undo manual changes.
+         */
         SuspendSource: {
             /** @description The suspension's duration [default: until it is resumed]. */
             for?: string | null;
         };
-        /** @description One attempt to apply a commit. */
+        /**
+         * @description A sync: one attempt to apply a commit of a source, which is a Git repository from which orch
+         *     deploys.
+         */
         SyncRow: {
             /** @description The time of the last change of the sync's state. */
             at: components["schemas"]["Time"];
             /** @description The caller that has asked for the sync. */
             by?: string | null;
-            /** @description The cause of the sync: `commit`, `drift`, `request` or `rollback`. */
+            /**
+             * @description The cause of the sync: `commit` (a new commit), `drift` (a change by hand that is undone),
+             *     `request` or `rollback`.
+             */
             cause: string;
             /**
              * Format: int32
@@ -7509,26 +8974,44 @@ export interface components {
             number: number;
             /** @description The reasons why the sync has failed. */
             problems: components["schemas"]["SourceProblem"][];
-            /** @description The sync's state; `blocked`: applied without pruning. */
+            /**
+             * @description The sync's state. `blocked` means that the commit is applied, but removing what has left the
+             *     repository needs a confirmation.
+             */
             state: components["schemas"]["SyncRowState"];
             /** @description Warnings about the commit's files. */
             warnings: string[];
         };
         /**
-         * @description The state of one sync of a source.
+         * @description The state of a sync, which is one attempt to apply a commit of a Git repository. `blocked`
+         *     means that the commit is applied, but removing what has left the repository needs a
+         *     confirmation.
          * @enum {string}
          */
         SyncRowState: "running" | "applied" | "blocked" | "failed" | "superseded";
-        /** @description A request for a sync. */
+        /**
+         * @description A request for a sync: that a source (a Git repository from which orch deploys) applies a commit
+         *     now.
+         */
         SyncSource: {
-            /** @description Whether a source with `separate` may give jobs empty volumes in place of those with data. */
+            /**
+             * @description Whether to apply the commit even if jobs then get new, empty volumes in place of volumes
+             *     with data, as after renaming a directory. Only a source with the setting `separate` needs
+             *     this confirmation.
+             */
             accept_empty?: boolean;
-            /** @description The prefix that the ID of the commit to apply must have. */
+            /**
+             * @description A commit ID, or its first characters. If given, the commit is applied only if its ID begins
+             *     with this text.
+             */
             commit?: string | null;
-            /** @description Whether to prune, however much would be removed. */
+            /**
+             * @description Whether to stop the jobs and remove the other objects that are no longer in the repository,
+             *     regardless of how many they are.
+             */
             prune?: boolean;
         };
-        /** @description New values of one task; absent ones stay. */
+        /** @description The new CPU and memory of one task. A value that is absent is not changed. */
         TaskResize: {
             /**
              * Format: int64
@@ -7561,7 +9044,7 @@ export interface components {
             error: string;
             /**
              * Format: int32
-             * @description The exit code of the last run; 128 + N for signal N.
+             * @description The exit code with which the task last exited. It is 128 + N if signal N ended the task.
              */
             exit_code?: number | null;
             finished_at?: components["schemas"]["Time"] | null;
@@ -7581,7 +9064,9 @@ export interface components {
             task: string;
         };
         /**
-         * @description The state of one task of an allocation.
+         * @description The state of one task of an allocation. `pending`: nothing was done yet. `pulling`: its
+         *     image is being pulled. `starting`, `running`: it is being started, or runs. `waiting`: it
+         *     waits before the next attempt to start. `ended`: it has ended permanently.
          * @enum {string}
          */
         TaskRowState: "pending" | "pulling" | "starting" | "running" | "waiting" | "ended";
@@ -7603,28 +9088,40 @@ export interface components {
          * @description A timestamp, for example `2026-11-20T08:51:00.123Z`.
          */
         Time: string;
-        /** @description Cluster time, and what is wrong with it or with the clocks. */
+        /**
+         * @description Cluster time, with warnings about it and about the hosts' clocks. Cluster time is the common
+         *     clock that the leader keeps, and hands over to the next leader.
+         */
         TimeStatus: {
             /** @description The time by which schedules, deadlines and tokens are measured. */
             cluster_time: components["schemas"]["Time"];
             /**
-             * @description Warnings about clocks that differ from cluster time, and about an authority that is not
-             *     valid by the clock.
+             * @description Warnings about clocks that differ from cluster time, and about a certificate authority (CA)
+             *     whose certificate is not valid at the time that the clock shows.
              */
             warnings: components["schemas"]["TimeWarning"][];
         };
-        /** @description A problem caused by a wrong clock, or a number of servers other than `--expect`. */
+        /**
+         * @description A warning about a problem that a wrong clock causes, or that the cluster does not have the
+         *     number of servers that the server flag `--expect` names.
+         */
         TimeWarning: {
             /** @description The remedy. */
             next_step: components["schemas"]["NextStep"];
             /** @description The problem in words. */
             sentence: string;
-            /** @description The subject of the warning: `cluster time`, `clocks`, `authority` or `servers`. */
+            /**
+             * @description What the warning is about: `cluster time`, `clocks`, `authority` (the certificate authority)
+             *     or `servers` (their number).
+             */
             subject: string;
         };
-        /** @description A role that a token has by a binding. */
+        /** @description A role that a token has because a role binding gives the role to the token. */
         TokenBinding: {
-            /** @description The only project where the binding counts; absent: the whole cluster. */
+            /**
+             * @description The only project in which the binding gives the role. Absent if it gives the role in the
+             *     whole cluster.
+             */
             project?: string | null;
             /** @description The role. */
             role: string;
@@ -7632,8 +9129,8 @@ export interface components {
         /** @description A new API token. */
         TokenCreated: {
             /**
-             * @description The token's secret, for `Authorization: Bearer`. Only this reply has it; absent for
-             *     `everybody`.
+             * @description The token's secret, to send in the header `Authorization: Bearer`. It is returned only this
+             *     once. Absent for the token named `everybody`, which applies to requests without a secret.
              */
             secret?: string | null;
             /** @description The token. */
@@ -7643,7 +9140,10 @@ export interface components {
         TokenRequest: {
             /** @description Permissions beside those of the role, for example `exec:job`. */
             allow?: string[];
-            /** @description The token's name; `everybody`: for requests without a token. */
+            /**
+             * @description The token's name. The special name `everybody` creates the token whose permissions apply to
+             *     requests without any token.
+             */
             name: string;
             /** @description The only project where the token is valid. */
             project?: string | null;
@@ -7656,50 +9156,68 @@ export interface components {
         TokenRow: {
             /** @description Permissions beside those of the role, for example `exec:job`. */
             allow?: string[];
-            /** @description The roles that the token has by bindings. */
+            /**
+             * @description The further roles that the token has through role bindings. A binding gives a role to a
+             *     user, group, token or job.
+             */
             bindings?: components["schemas"]["TokenBinding"][];
             /** @description The time when the token was created. */
             created_at: components["schemas"]["Time"];
-            /** @description The token that created this one. */
+            /** @description The name of the token that was used to create this token. */
             created_by: string;
             /** @description Whether the token has expired. */
             expired: boolean;
             expires_at?: components["schemas"]["Time"] | null;
-            /** @description The projects of which the token's name is a member, with its role there. */
+            /**
+             * @description The projects that list this token's name as a member. Each key is a project, and its value
+             *     is the role that the token has in that project.
+             */
             member_of?: {
                 [key: string]: string;
             };
-            /** @description The token's name. Requests without a token use the one named `everybody`, if there is one. */
+            /**
+             * @description The token's name. The name `everybody` is special: if such a token exists, requests without
+             *     any token get its permissions.
+             */
             name: string;
             /** @description The only project where the token is valid; absent: the whole cluster. */
             project?: string | null;
-            /** @description The token's role: `viewer`, `operator`, `developer` or `admin`; absent: only `allow` counts. */
+            /**
+             * @description The token's role: `viewer`, `operator`, `developer` or `admin`. Absent if the token was
+             *     created without a role, only with the single permissions in `allow`.
+             */
             role?: string | null;
-            /** @description The user of a login's token, for example `user:sso/ann`. */
+            /** @description If the token was issued when a user logged in, that user, for example `user:sso/ann`. */
             user?: string | null;
         };
-        /** @description The size that a topic can reach as things are now. */
+        /**
+         * @description The size that a topic (a message queue) can currently reach, if another limit, such as a quota,
+         *     is lower than its configured size.
+         */
         TopicBound: {
             /**
              * Format: int64
-             * @description The maximum of the topic's `bytes`.
+             * @description The size in bytes that the topic's stored messages can reach.
              */
             bytes: number;
             /** @description The limit that sets this maximum, in words. */
             set_by: string;
         };
-        /** @description Rights of another project, to add or to revoke. */
+        /** @description The rights of another project on a topic (a message queue), to be granted or revoked. */
         TopicGrant: {
             /** @description The rights: `publish`, `subscribe` or both. */
             can: string[];
             /** @description The other project. */
             project: string;
         };
-        /** @description A topic. A project with a grant sees only its own grant and subscriptions. */
+        /**
+         * @description A topic: a message queue that belongs to one project, which can grant other projects access.
+         *     Such another project sees only its own grant and subscriptions here.
+         */
         TopicRow: {
             /**
              * Format: int64
-             * @description The bytes that the stored messages count for `size`.
+             * @description The size of the stored messages in bytes, as counted against the topic's limit `size`.
              */
             bytes: number;
             /**
@@ -7707,7 +9225,10 @@ export interface components {
              * @description Messages that expired or were dropped before a subscription had acknowledged them.
              */
             dropped: number;
-            /** @description The rights of other projects. */
+            /**
+             * @description The rights that other projects have on the topic, by project: `publish`, `subscribe` or
+             *     both.
+             */
             grants: {
                 [key: string]: string[];
             };
@@ -7734,23 +9255,30 @@ export interface components {
             project: string;
             /**
              * Format: int64
-             * @description Messages that were refused, or whose outcome is unknown.
+             * @description The number of attempts to publish a message that were refused, or whose outcome is unknown.
              */
             refused?: number;
-            /** @description The retention policy: `limits`, `work-queue` or `interest`. */
+            /**
+             * @description When messages are removed. `limits`: only by age and size. `work-queue`: also once all
+             *     subscriptions have acknowledged them. `interest`: like `work-queue`, and messages that match
+             *     no subscription are not stored.
+             */
             retention: string;
             /**
              * Format: int64
-             * @description The maximum of `bytes`.
+             * @description The configured limit for the size of the stored messages, in bytes.
              */
             size: number;
             /**
              * Format: int64
-             * @description The number of messages that were not stored, as no subscription took them; only with the
-             *     retention `interest`.
+             * @description The number of messages that were not stored because they matched no subscription; only with
+             *     the retention policy `interest`.
              */
             skipped?: number;
-            /** @description The patterns of the topic's subjects. */
+            /**
+             * @description The patterns of the subjects (message addresses, as in NATS) whose messages the topic
+             *     stores.
+             */
             subjects: string[];
             /** @description The subscriptions, ordered by project and name. */
             subscriptions: components["schemas"]["SubscriptionRow"][];
@@ -7770,8 +9298,9 @@ export interface components {
              */
             on_full: string | null;
             /**
-             * @description The retention policy: `limits`; `work-queue` removes acknowledged messages, `interest` also
-             *     those that no subscription takes [default: limits].
+             * @description When messages are removed. `limits`: only by age and size. `work-queue`: also once all
+             *     subscriptions have acknowledged them. `interest`: like `work-queue`, and messages that match
+             *     no subscription are not stored [default: limits].
              * @default null
              */
             retention: string | null;
@@ -7806,22 +9335,40 @@ export interface components {
             /** @description The new leader [default: the most up-to-date server]. */
             to?: string | null;
         };
-        /** @description The nodes' part in cluster networks. */
+        /**
+         * @description The WireGuard tunnels of the nodes. They carry the traffic of cluster networks, which are
+         *     overlay networks across nodes.
+         */
         TunnelList: {
             /** @description All nodes, by name. */
             items: components["schemas"]["TunnelRow"][];
             /** @description The address range of all cluster networks. */
             range: string;
         };
-        /** @description One node's part in cluster networks. */
+        /**
+         * @description The WireGuard tunnel and the IP addresses with which one node takes part in cluster networks,
+         *     which are overlay networks across nodes.
+         */
         TunnelRow: {
-            /** @description The number of addresses of the node's allocations that have not ended. */
+            /**
+             * @description The number of IP addresses that are in use by those allocations on the node that have not
+             *     ended.
+             */
             addresses: number;
-            /** @description The tunnel's backend: `kernel` or `userspace`; none if the node can't take part. */
+            /**
+             * @description The WireGuard implementation that the node uses: `kernel` or `userspace`. Null if the node
+             *     can't take part in cluster networks.
+             */
             backend?: string | null;
-            /** @description The node's block of addresses; none while it needs none. */
+            /**
+             * @description The block of IP addresses from which the node's allocations get their addresses. Null as
+             *     long as the node needs no block.
+             */
             block?: string | null;
-            /** @description The number of addresses of ended allocations, which are not free yet. */
+            /**
+             * @description The number of IP addresses that belonged to allocations which have ended, and that can't be
+             *     reused yet.
+             */
             held: number;
             /** @description The node. */
             node: string;
@@ -7830,34 +9377,40 @@ export interface components {
              * @description The UDP port of the node's tunnel.
              */
             port?: number | null;
-            /** @description The reason why the node takes no further members, or can't be reached. */
+            /**
+             * @description The reason why no further allocations on the node can join a cluster network, or why the
+             *     node can't be reached.
+             */
             problem?: string | null;
             /** @description The public key of the node's tunnel, in Base64. */
             public_key?: string | null;
         };
         /** @description A node whose volumes are missing from a list. */
         UnansweredNode: {
-            /** @description Whether jobs are known to have volumes there that belong in the list. */
+            /** @description Whether jobs are known to have volumes on this node that the list would have included. */
             has_data: boolean;
             /** @description The node. */
             node: string;
             /** @description The reason why the node did not answer. */
             reason: string;
         };
-        /** @description What an undo has changed, or would change. */
+        /** @description What undoing a release (a submission of several jobs) has changed, or would change in a dry run. */
         UndoReply: {
-            /** @description What an undo does not return, in words: data and secrets. */
+            /** @description A reminder for display that an undo does not restore data or secrets. */
             note: string;
             /** @description The owning project. */
             project: string;
             /**
              * Format: int64
-             * @description The number of the new release; absent in a dry run.
+             * @description The number of the new release that carries out the undo; absent in a dry run.
              */
             release?: number | null;
             /** @description The jobs that return to an earlier version. */
             returns: components["schemas"]["UndoReturn"][];
-            /** @description The jobs that the release has added, which stop when the others are up. */
+            /**
+             * @description The jobs that the undone release had added. They are stopped once the jobs that return to an
+             *     earlier version are up.
+             */
             stops: string[];
             /** @description The jobs that have their earlier definition already. */
             unchanged: string[];
@@ -7866,10 +9419,13 @@ export interface components {
              * @description The number of the release that is undone.
              */
             undoes: number;
-            /** @description Warnings, for example about a secret that has changed since. */
+            /** @description Warnings, for example about a secret that has changed since the undone release. */
             warnings: string[];
         };
-        /** @description A request to undo a release. */
+        /**
+         * @description A request to undo a release (a submission of several jobs): the jobs that it changed or stopped
+         *     return to their earlier definitions, and the jobs that it added are stopped.
+         */
         UndoRequest: {
             /**
              * @description Whether to only return what would change.
@@ -7882,21 +9438,25 @@ export interface components {
              */
             except: string[];
         };
-        /** @description A job that returns to an earlier version. */
+        /**
+         * @description A job that returns to an earlier version because a release (a submission of several jobs) is
+         *     undone.
+         */
         UndoReturn: {
             /** @description The job's name in the release's project. */
             job: string;
             /**
              * Format: int64
-             * @description The version to which it returns.
+             * @description The earlier version whose definition the job gets back.
              */
             to: number;
-            /** @description The job's type. A `batch` job gets its earlier definition without a run. */
+            /** @description The job's type. A `batch` job gets its earlier definition back, but does not run again. */
             type: string;
             /**
              * Format: int64
-             * @description The new version, which has the definition of `to`; absent in a dry run, and if the job keeps
-             *     its routes until another one can take them.
+             * @description The new version of the job, which has the same definition as the earlier version `to`.
+             *     Absent in a dry run, and if the return is postponed because the job keeps its load balancer
+             *     routes until another job can take them over.
              */
             version?: number | null;
         };
@@ -7911,14 +9471,17 @@ export interface components {
              * @description Number of nodes that were checked.
              */
             nodes: number;
-            /** @description The reasons with their number of nodes, most frequent first. */
+            /**
+             * @description The reasons why nodes can't take a replica, each with the number of nodes to which it
+             *     applies. The most frequent reason comes first.
+             */
             refusals: components["schemas"]["Refusal"][];
             /**
              * Format: int32
              * @description Number of unplaced replicas.
              */
             replicas: number;
-            /** @description The text of `message` without the list of refusals. */
+            /** @description A shorter form of the explanation in `message`, without the reasons of the individual nodes. */
             summary?: string | null;
         };
         /** @description Usage over time: one value per interval, oldest first; absent where nothing was measured. */
@@ -7938,7 +9501,7 @@ export interface components {
             /** @description Allocations, highest CPU usage first. */
             allocations: components["schemas"]["AllocationUse"][];
             at?: components["schemas"]["Time"] | null;
-            /** @description The reasons why data of a past usage is missing. */
+            /** @description If usage was requested for a past time, the reasons why some of the data is missing. */
             gaps?: string[];
             /**
              * Format: int64
@@ -7948,21 +9511,25 @@ export interface components {
             /** @description All nodes, by name. */
             nodes: components["schemas"]["NodeUse"][];
         };
-        /** @description A request to give the jobs of a volume its copy on a node. */
+        /**
+         * @description A request to choose which copy of a volume its jobs use. A copy is the volume's data on one
+         *     node; there can be several, for example after a move or a restore. The jobs then run on the node
+         *     of the chosen copy.
+         */
         UseVolume: {
             /**
-             * @description Whether the jobs may start without the anonymous volumes, host directories and volumes with
-             *     a driver that they have on another node.
+             * @description Whether the jobs may start on the chosen node even though they leave data behind on another
+             *     node: in anonymous volumes, host directories, or volumes with a volume driver.
              */
             allow_empty?: boolean;
-            /** @description Whether to only check the choice, and describe it. */
+            /** @description Whether to only check the request and return what it would do, without changing anything. */
             dry_run?: boolean;
             lost_move?: components["schemas"]["LostMoveEnd"] | null;
-            /** @description The node of the copy. */
+            /** @description The node that has the copy to use. */
             node: string;
             /**
-             * @description Whether the volume of processes is meant, if containers have one of the same name on the
-             *     node.
+             * @description Whether the request is about the volume for tasks that run as host processes. Needed only if
+             *     the node also has a container volume of the same name.
              */
             process?: boolean;
         };
@@ -7979,11 +9546,11 @@ export interface components {
              */
             memory: number;
         };
-        /** @description The deployment that brings a written value to one job. */
+        /** @description The deployment that brings the new value of a secret or variable to one job. */
         ValueDeployment: {
             /**
-             * @description Whether the version can't start until a job that it depends on is fixed. The running replicas
-             *     are not restarted meanwhile.
+             * @description Whether the version can't start until a job that it depends on is fixed. The running
+             *     replicas are not restarted meanwhile.
              */
             blocked?: boolean;
             /** @description The job's name. */
@@ -7991,8 +9558,8 @@ export interface components {
             /** @description The job's project. */
             project: string;
             /**
-             * @description Whether this request has started the deployment; otherwise an earlier change of a value has,
-             *     and it is still in progress or has failed.
+             * @description Whether this request started the deployment. If false, an earlier change of a secret or
+             *     variable started it, and that deployment is still in progress or has failed.
              */
             restarted: boolean;
             /**
@@ -8001,14 +9568,14 @@ export interface components {
              */
             version: number;
         };
-        /** @description The deployments that bring a written value to the jobs that use it. */
+        /** @description The deployments that bring the new value of a secret or variable to the jobs that use it. */
         ValueDeployments: {
             /**
              * Format: int64
-             * @description The number of other jobs.
+             * @description The number of affected jobs that are not listed, because the caller may not read them.
              */
             hidden: number;
-            /** @description The jobs that the caller may read. */
+            /** @description One deployment for each affected job that the caller may read. */
             jobs: components["schemas"]["ValueDeployment"][];
         };
         /** @description A variable in a list, without its value. */
@@ -8017,13 +9584,17 @@ export interface components {
             job?: string | null;
             /** @description Whether the variable's value is JSON. */
             json?: boolean;
-            /** @description Whether lower layers can't change the variable. */
+            /**
+             * @description Whether the variable is locked, so that the projects or jobs that inherit it can't override
+             *     it.
+             */
             locked?: boolean;
             /** @description The time when the variable was last written. */
             modified_at: components["schemas"]["Time"];
             /**
              * Format: int64
-             * @description The index of the variable's last write, for `?if_index=`.
+             * @description The index of the variable's last write. Pass it as `?if_index=` to write only if the
+             *     variable has not changed since.
              */
             modified_index: number;
             /** @description The variable's path within its project or job. */
@@ -8047,10 +9618,14 @@ export interface components {
             deployments?: components["schemas"]["ValueDeployments"];
             /**
              * Format: int64
-             * @description The index of this write, for the next `?if_index=`.
+             * @description The index of this write. Pass it as `?if_index=` in the next write, to write only if the
+             *     variable has not changed since.
              */
             index: number;
-            /** @description A warning if a source owns the variable, and will undo the write. */
+            /**
+             * @description A warning if the variable is managed from a Git repository (a source), whose next sync will
+             *     undo this write.
+             */
             warning?: string | null;
         };
         /** @description The deployment of a version. */
@@ -8067,15 +9642,24 @@ export interface components {
          * @enum {string}
          */
         ViewName: "overview" | "jobs" | "job" | "nodes" | "node" | "map" | "imports" | "runs" | "run" | "projects" | "project";
-        /** @description The outcome of a choice, or of its dry run. */
+        /**
+         * @description The result, or the dry run, of choosing which copy of a volume its jobs use. A copy is the
+         *     volume's data on one node.
+         */
         VolumeChoice: {
-            /** @description The copies that the jobs get; the first one was requested. */
+            /**
+             * @description The copies that the jobs use from now on: first that of the requested volume, then those of
+             *     the jobs' other volumes.
+             */
             chosen: components["schemas"]["ComparedCopy"][];
             /** @description The jobs that start or restart on the chosen copies now. */
             jobs: string[];
-            /** @description Whether a copy that is left has newer writes than the chosen one, or may have. */
+            /** @description Whether a copy that was not chosen has, or may have, newer writes than the chosen copy. */
             leaves_newer_writes: boolean;
-            /** @description The other copies of those volumes, which stay until they are removed. */
+            /**
+             * @description The copies of the same volumes that were not chosen. They stay on their nodes until they are
+             *     removed.
+             */
             left: components["schemas"]["ComparedCopy"][];
             /** @description The node on which the jobs run from now on. */
             node: string;
@@ -8083,16 +9667,26 @@ export interface components {
             warnings: string[];
         };
         /**
-         * @description How a copy of a volume came to its node.
+         * @description How a copy of a volume (the volume's data on one node) came to its node. It was `created`
+         *     empty, `moved` from another node, or restored from a `file` or a `backup`. `found`: the node
+         *     reported it, and nothing else is known. `returned`: it was lost, and a node has reported it
+         *     again.
          * @enum {string}
          */
         VolumeCopyOrigin: "created" | "moved" | "file" | "backup" | "found" | "returned";
         /**
-         * @description The state of a copy of a volume.
+         * @description The state of a copy of a volume, that is of the volume's data on one node. `new`: no task
+         *     has used it yet. `unreachable`: its node is not connected. `missing`: the node no longer has
+         *     it. `replaced`: the node has a different volume of the same name. `incomplete`: a move has
+         *     not copied all data to it. `outdated`: a move has left it behind. `discarded`: it is about
+         *     to be removed.
          * @enum {string}
          */
         VolumeCopyState: "new" | "present" | "unreachable" | "missing" | "replaced" | "node_removed" | "incomplete" | "outdated" | "discarded";
-        /** @description A move that is in progress, or has ended. */
+        /**
+         * @description A move of volumes to another node, in progress or ended. The data is copied in passes while the
+         *     jobs run. Then the jobs stop for a last pass, and switch to the new node.
+         */
         VolumeMoveRow: {
             /**
              * Format: int64
@@ -8103,7 +9697,8 @@ export interface components {
             cancellable: boolean;
             /**
              * Format: int64
-             * @description Bytes of the volumes that the current pass has compared.
+             * @description The progress of the current pass: how many bytes of the volumes it has compared between the
+             *     old and the new node.
              */
             compared: number;
             /** @description Whether the move has ended, and no longer waits for its jobs to be ready. */
@@ -8140,29 +9735,36 @@ export interface components {
             sent: number;
             /**
              * Format: int64
-             * @description Bytes of the volumes; 0 before the first pass.
+             * @description The total size of the volumes in bytes; 0 before the first pass.
              */
             size: number;
             /** @description The time when the move began. */
             started_at: components["schemas"]["Time"];
             /**
-             * @description The move's state. `starting` and `done` come after the switch; a move that is `failed` or
-             *     `cancelled` has not switched, and one that is `undone` has switched back.
+             * @description The move's state. In `starting` and `done`, the jobs have switched to the new node. A move
+             *     that is `failed` or `cancelled` has not switched them, and one that is `undone` has returned
+             *     them to the old node.
              */
             status: components["schemas"]["VolumeMoveState"];
             /** @description The new node. */
             to: string;
-            /** @description The requested volume, and then the other named ones. */
+            /**
+             * @description The names of the volumes that move: first the requested volume, then the other named volumes
+             *     that have to move with it.
+             */
             volumes: string[];
         };
         /**
-         * @description The state of a move of volumes.
+         * @description The state of a move of volumes to another node. `copying`: the data is copied while the jobs
+         *     run. `stopping`: the jobs are being stopped. `verifying`: the last changes are copied and
+         *     checked. `starting`: the jobs start on the new node. `undone`: no task could start there, so
+         *     the jobs have returned to the old node.
          * @enum {string}
          */
         VolumeMoveState: "copying" | "stopping" | "verifying" | "starting" | "done" | "failed" | "cancelled" | "undone";
         /** @description The volumes of some nodes. */
         VolumePage: {
-            /** @description The volumes. A page without any need not be the last. */
+            /** @description The volumes. More pages can follow even if this list is empty. */
             items: components["schemas"]["VolumeRow"][];
             /** @description The `?cursor=` of the next page; absent on the last page. */
             next_cursor?: string | null;
@@ -8174,40 +9776,54 @@ export interface components {
             /** @description A warning for each volume whose data a job would no longer get. */
             warnings: string[];
         };
-        /** @description The plan of a recovery, and the operations that carry it out. */
+        /**
+         * @description The plan for recovering volumes whose data is missing, and the background operations that carry
+         *     it out.
+         */
         VolumeRecovery: {
             /**
-             * @description How many of the `planned` volumes, in their order, each request can start. With several,
-             *     send each as `shown`, with `only_shown`, once the operations of the one before have ended.
+             * @description How to split the plan into requests. Each number says how many of the volumes with the
+             *     status `planned`, taken in their order, one request can start. If there are several numbers,
+             *     send each group of volumes as `shown`, with `only_shown` set, after the operations of the
+             *     previous request have ended.
              */
             batches: number[];
-            /** @description Whether the plan is known to bring back all of them. */
+            /** @description Whether the plan is known to recover all of the missing volumes. */
             complete: boolean;
-            /** @description The operations that it has started, and earlier ones that have volumes of the plan. */
+            /**
+             * @description The operations that this request has started, and earlier operations that work on volumes of
+             *     the plan.
+             */
             operations: components["schemas"]["OperationRow"][];
             /** @description The missing volumes. */
             volumes: components["schemas"]["RecoveredVolume"][];
-            /** @description What to know before it starts. */
+            /** @description Warnings to read before starting the recovery. */
             warnings: string[];
         };
-        /** @description The outcome of a reset. */
+        /**
+         * @description The result of resetting a volume. A reset lets jobs that wait for the volume's lost data start
+         *     without that data.
+         */
         VolumeReset: {
-            /** @description The volume's name in the engine. */
+            /** @description The volume's name in the container engine, such as Docker. */
             name: string;
-            /** @description The nodes whose copies were given up. */
+            /** @description The nodes whose lost data of the volume the jobs no longer wait for. */
             nodes: string[];
-            /** @description A warning if the volume's jobs may get another copy, and not an empty one. */
+            /**
+             * @description A warning if the volume's jobs may now get other existing data of the volume, instead of an
+             *     empty volume.
+             */
             warning?: string | null;
         };
-        /** @description The outcome of a restore. */
+        /** @description The result of restoring a volume's data on a node. */
         VolumeRestored: {
-            /** @description The volume's name in the engine. */
+            /** @description The volume's name in the container engine, such as Docker. */
             name: string;
             /** @description The volume's node. */
             node: string;
             /** @description The volume's project. */
             project: string;
-            /** @description Whether the node had the volume before. */
+            /** @description Whether the node already had the volume, so that the restore replaced its contents. */
             replaced: boolean;
             /** @description A warning if jobs will continue to use the volume of this name on another node. */
             warning?: string | null;
@@ -8216,20 +9832,26 @@ export interface components {
         VolumeRow: {
             /** @description Whether a container mounts the volume, or a job that is not stopped needs it now. */
             in_use: boolean;
-            /** @description The volume's name in the engine. */
+            /** @description The volume's name in the container engine, such as Docker. */
             name: string;
             /** @description The volume's node. */
             node: string;
-            /** @description Whether the volume is a directory of the agent, for processes. */
+            /**
+             * @description Whether the volume is for tasks that run as processes of the host. Such a volume is a
+             *     directory that the agent manages, not a volume of the container engine.
+             */
             process?: boolean;
             /** @description The volume's project. */
             project: string;
             record?: components["schemas"]["CopyRecord"] | null;
-            /** @description A warning if a job that does not run now would miss the volume after its removal. */
+            /**
+             * @description A warning if removing the volume would take data from a job that is not running now, but
+             *     would use the volume later.
+             */
             removal_warning?: string | null;
             /**
              * Format: int32
-             * @description The number of the replica of an anonymous volume.
+             * @description For an anonymous volume, the number of the replica that it belongs to.
              */
             replica?: number | null;
             /**
@@ -8245,7 +9867,8 @@ export interface components {
             used_by_runs?: boolean;
         };
         /**
-         * @description A kind of work on volumes. All but `move` and `backup` are operations.
+         * @description A kind of work on volumes. The API lists `restore`, `upload`, `removal` and `recovery`
+         *     together as volume operations; `move` and `backup` have lists of their own.
          * @enum {string}
          */
         VolumeWorkKind: "move" | "backup" | "restore" | "upload" | "removal" | "recovery";
@@ -8262,7 +9885,8 @@ export interface components {
             reason: string;
             /**
              * Format: int32
-             * @description The number of unplaced replicas; of a workflow, its steps that wait for a node.
+             * @description The number of the job's replicas that have no node. For a workflow, the number of its steps
+             *     that wait for a node.
              */
             replicas: number;
             /** @description The time when the job's version was submitted. */
@@ -8270,22 +9894,34 @@ export interface components {
         };
         /** @description The caller's identity and permissions. */
         Whoami: {
-            /** @description The bindings that apply, for example `deployer to group:sso/ops in project shop`. */
+            /**
+             * @description The role bindings that give the caller a role, each in words, for example
+             *     `deployer to group:sso/ops in project shop`.
+             */
             bindings?: string[];
-            /** @description The project for commands that name none; only for a caller without access to `default`. */
+            /**
+             * @description The project that is used when a command of the caller names no project. Present only if the
+             *     caller has no access to the project `default`, which is used otherwise.
+             */
             default_project?: string | null;
             expires_at?: components["schemas"]["Time"] | null;
-            /** @description The user's groups, as subjects. */
+            /**
+             * @description The groups of the logged-in user, written as role bindings name them, for example
+             *     `group:sso/ops`.
+             */
             groups?: string[];
             /** @description The projects of which the caller is a member, with its role there. */
             member_of?: {
                 [key: string]: string;
             };
-            /** @description The name of the token, `everybody` without one, or a subject such as `user:sso/ann`. */
+            /**
+             * @description The name of the caller's token, or `everybody` if the request had no token, or another
+             *     identity, such as the logged-in user `user:sso/ann`.
+             */
             name: string;
             /** @description All permissions of the caller, for example `read:job`. */
             permissions: string[];
-            /** @description All permissions of the caller in each project of `member_of`. */
+            /** @description All permissions of the caller in each project of which it is a member, by project name. */
             permissions_in?: {
                 [key: string]: string[];
             };
@@ -8293,7 +9929,10 @@ export interface components {
             project?: string | null;
             /** @description The caller's role. */
             role?: string | null;
-            /** @description Whether the cluster checks tokens: not with `--insecure` and in `orch dev`. */
+            /**
+             * @description Whether the cluster checks tokens. False if it was started with `--insecure`, or is the
+             *     local development cluster of `orch dev`.
+             */
             secure: boolean;
         };
         /** @description An ACL entry: the permissions of an identity. */
@@ -8313,7 +9952,8 @@ export interface components {
             path: string;
             /**
              * Format: int64
-             * @description The position of the change in the change log, for `?since=`.
+             * @description The position of this change in the log of znode changes. Pass it as `?since=` to continue
+             *     watching after this change.
              */
             position: number;
             /** @description The zxid of the change. */
@@ -8328,7 +9968,10 @@ export interface components {
             /** @description The child's stat. */
             stat: components["schemas"]["ZkStat"];
         };
-        /** @description The status of the sessions that came with a cutover or an import. */
+        /**
+         * @description The status of the client sessions that an import or a migration has taken over from a ZooKeeper
+         *     ensemble.
+         */
         ZkClients: {
             /**
              * Format: int64
@@ -8340,7 +9983,10 @@ export interface components {
              * @description The number of sessions that have expired without reconnecting.
              */
             expired: number;
-            /** @description The first ten sessions that wait, and the first ten that have expired. */
+            /**
+             * @description Sessions whose clients have not reconnected: the first ten that still can, and the first ten
+             *     that have expired.
+             */
             missing: components["schemas"]["ZkSession"][];
             /**
              * Format: int64
@@ -8358,17 +10004,24 @@ export interface components {
              */
             waiting: number;
         };
-        /** @description The properties of a tree that the servers' settings must support. */
+        /**
+         * @description The properties of the data copied from a ZooKeeper ensemble that the ZooKeeper settings of
+         *     orch's servers must support.
+         */
         ZkContents: {
             /** @description The schemes in ACLs; at most 1,000. */
             acl_schemes: string[];
-            /** @description The lengths of the hashes in ACLs of the scheme `digest`. */
+            /**
+             * @description The different lengths of the password hashes in ACLs of the scheme `digest`. A length
+             *     indicates the hash algorithm.
+             */
             hash_lengths: number[];
             /** @description The path of the largest znode, shortened. */
             largest_path: string;
             /**
              * Format: int64
-             * @description Bytes of a request that writes the data of the largest znode again.
+             * @description The size in bytes of the request that a client would send to write the current data of the
+             *     largest znode. The servers' maximum request size has to allow it.
              */
             largest_request: number;
             /** @description Whether `/zookeeper/config` has addresses for clients. */
@@ -8401,7 +10054,11 @@ export interface components {
              */
             ttl_nodes: number;
         };
-        /** @description An import of znodes, or a live migration. */
+        /**
+         * @description An import of znodes from ZooKeeper (the source) into a separate tree in orch (the copy). A live
+         *     migration is an import that keeps following the source ensemble until the cutover: the moment
+         *     when the copy replaces the tree that orch serves, and clients switch to orch.
+         */
         ZkImportRow: {
             /**
              * Format: int64
@@ -8414,18 +10071,24 @@ export interface components {
              */
             bytes: number;
             clients?: components["schemas"]["ZkClients"] | null;
-            /** @description The zxid at which a comparison was requested, until it is done. */
+            /**
+             * @description The zxid at which a comparison with a fresh copy of the source was requested; null once that
+             *     comparison is done.
+             */
             compare_since?: string | null;
-            /** @description The zxid at which the copy was last compared with a fresh one. */
+            /**
+             * @description The zxid at which the copy was last verified by comparing it with a second, fresh copy of
+             *     the source.
+             */
             compared_at?: string | null;
             cut_over_at?: components["schemas"]["Time"] | null;
             /** @description The newest zxid of the source at the cutover. */
             cut_over_zxid?: string | null;
-            /** @description The digest of the copy. */
+            /** @description The digest (ZooKeeper's checksum of a tree) of the copy. */
             digest: string;
-            /** @description The digest as computed by ZooKeeper servers with an ASCII character set. */
+            /** @description The digest of the copy as ZooKeeper servers compute it if their character set is ASCII. */
             digest_ascii: string;
-            /** @description The digest as computed by ZooKeeper servers with the character set ISO 8859-1. */
+            /** @description The digest of the copy as ZooKeeper servers compute it if their character set is ISO 8859-1. */
             digest_latin1?: string;
             /**
              * Format: int64
@@ -8434,22 +10097,26 @@ export interface components {
             ephemerals: number;
             /**
              * Format: int64
-             * @description The generation of the copy: increases with every restart of the import.
+             * @description A counter that increases whenever the import starts over with a new copy.
              */
             generation: number;
             /**
              * Format: int64
-             * @description Number of pings from the source with its zxid.
+             * @description How many times the source has reported its newest zxid in a ping.
              */
             heard: number;
             /** @description When the source last sent anything. */
             heard_at: components["schemas"]["Time"];
             /**
              * Format: int64
-             * @description Milliseconds since `heard_at`, by the servers' clock; only of live migrations.
+             * @description The milliseconds since the source last sent anything, by the clock of orch's servers; only
+             *     for live migrations.
              */
             heard_ms_ago?: number | null;
-            /** @description Whether the ZooKeeper endpoint stays closed to clients although the import has ended. */
+            /**
+             * @description Whether orch still refuses ZooKeeper clients although the import has ended, as it does after
+             *     an aborted live migration.
+             */
             keeps_closed: boolean;
             /**
              * Format: int64
@@ -8475,7 +10142,8 @@ export interface components {
             name: string;
             /**
              * Format: int64
-             * @description The number of the next chunk of rows.
+             * @description The number of the next chunk that the import expects. The source's data is uploaded as rows,
+             *     in numbered chunks.
              */
             next_chunk: number;
             /**
@@ -8494,7 +10162,8 @@ export interface components {
             ports_seen: components["schemas"]["ZkPortSeen"][];
             /**
              * Format: int64
-             * @description Number of transactions verified by equal digests.
+             * @description The number of transactions that were verified: after each, the copy had the same digest
+             *     (checksum of the tree) as the source.
              */
             proven: number;
             /** @description The reason why the import was stopped or aborted. */
@@ -8533,7 +10202,7 @@ export interface components {
             /** @description The newest zxid of the copy. */
             zxid: string;
         };
-        /** @description A server of the source ensemble. */
+        /** @description A server of the ZooKeeper ensemble from which an import or a migration copies data to orch. */
         ZkMember: {
             /** @description The address of the server's client port, as `host:port`, if it is configured. */
             client?: string | null;
@@ -8545,7 +10214,7 @@ export interface components {
             /** @description The address of the server's quorum port, as `host:port`. */
             quorum: string;
         };
-        /** @description The znodes that a merge brought. */
+        /** @description The znodes that were merged from an import into the tree that orch serves to ZooKeeper clients. */
         ZkMerged: {
             /**
              * Format: int64
@@ -8569,7 +10238,10 @@ export interface components {
             /** @description The znode's stat. */
             stat: components["schemas"]["ZkStat"];
         };
-        /** @description A client port of the source ensemble that was seen open. */
+        /**
+         * @description A client port that was found open on the ZooKeeper ensemble from which a migration copies, so
+         *     that clients could still connect there.
+         */
         ZkPortSeen: {
             /** @description The port's address, as `host:port`. */
             address: string;
@@ -8586,7 +10258,7 @@ export interface components {
              */
             nodes: number;
         };
-        /** @description A server with its ZooKeeper endpoint. */
+        /** @description An orch server with its ZooKeeper endpoint: the port on which it serves ZooKeeper clients. */
         ZkServer: {
             /** @description Whether the server has an endpoint, with or without TLS. */
             has_endpoint: boolean;
@@ -8596,11 +10268,14 @@ export interface components {
             reachable: boolean;
             settings?: components["schemas"]["ZkSettings"] | null;
         };
-        /** @description The servers with their ZooKeeper endpoints. */
+        /**
+         * @description The servers of the cluster with their ZooKeeper endpoints: the ports on which they serve
+         *     ZooKeeper clients.
+         */
         ZkServers: {
             /**
              * Format: int32
-             * @description The cluster's log format.
+             * @description The version of the Raft log's data format that the cluster uses.
              */
             format: number;
             /** @description The servers, ordered by name. */
@@ -8609,8 +10284,9 @@ export interface components {
         /** @description A session of a ZooKeeper client. */
         ZkSession: {
             /**
-             * @description The first ten paths of the session's ephemeral znodes, shortened. Of a revoked session, the
-             *     znodes below which it blocks new ephemeral ones.
+             * @description The paths of the session's first ten ephemeral znodes; long paths are shortened. For a
+             *     session in the state `revoked`, these are instead the parent znodes below which no ephemeral
+             *     znode can be created while it has that state.
              */
             ephemeral_paths: string[];
             /**
@@ -8621,13 +10297,15 @@ export interface components {
             /** @description The session's ID, for example `0x1f`. */
             id: string;
             /**
-             * @description The session's state; `waiting`: imported, and its client has not reconnected yet; `revoked`:
-             *     ended by a restore, which its client may not know yet.
+             * @description The session's state. `waiting`: it was imported from a ZooKeeper ensemble, and its client
+             *     has not reconnected to orch yet. `revoked`: restoring a snapshot has ended it, which its
+             *     client may not know yet.
              */
             state: components["schemas"]["ZkSessionState"];
             /**
              * Format: int64
-             * @description The minimum time left for a waiting session to reconnect; a new leader restarts it.
+             * @description For a session in the state `waiting`, the milliseconds that its client has at least left to
+             *     reconnect. The countdown starts again when the cluster gets a new leader.
              */
             time_left_ms?: number | null;
             /**
@@ -8637,11 +10315,16 @@ export interface components {
             timeout_ms: number;
         };
         /**
-         * @description The state of a ZooKeeper session.
+         * @description The state of a ZooKeeper session. `waiting`: it was imported from a ZooKeeper ensemble, and
+         *     its client has not reconnected to orch yet. `revoked`: restoring a snapshot has ended it,
+         *     which its client may not know yet.
          * @enum {string}
          */
         ZkSessionState: "active" | "waiting" | "revoked" | "expired" | "ended";
-        /** @description The settings of an endpoint, without secrets; each is the flag `--zk-…` of that name. */
+        /**
+         * @description The settings with which an orch server serves ZooKeeper clients (its ZooKeeper endpoint),
+         *     without secrets. Each field corresponds to the server's flag `--zk-…` of the same name.
+         */
         ZkSettings: {
             /**
              * @description The hash algorithm of passwords in ACLs.
@@ -8659,7 +10342,8 @@ export interface components {
              */
             extended_types: boolean;
             /**
-             * @description The four-letter words that the endpoint answers, or `*`.
+             * @description ZooKeeper's four-letter admin commands, such as `srvr`, that the endpoint answers; `*`
+             *     stands for all.
              * @default [
              *       "srvr"
              *     ]
@@ -8705,7 +10389,8 @@ export interface components {
              */
             reconfig: boolean;
             /**
-             * @description The authentication schemes of which clients need one; empty: none.
+             * @description The authentication schemes with one of which each client must authenticate; empty if
+             *     authentication is not required.
              * @default []
              */
             require_auth: string[];
@@ -8740,10 +10425,10 @@ export interface components {
              */
             tls_client_ca: boolean;
         };
-        /** @description The settings and contents of a migration's source ensemble. */
+        /** @description The settings and contents of the ZooKeeper ensemble from which a migration copies data to orch. */
         ZkSource: {
             contents?: components["schemas"]["ZkContents"] | null;
-            /** @description The settings that the ensemble's servers showed at the start. */
+            /** @description The settings that the ensemble's servers reported when the migration started. */
             observed: {
                 [key: string]: string;
             };
@@ -8799,7 +10484,11 @@ export interface components {
              */
             version: number;
         };
-        /** @description A step of an import. */
+        /**
+         * @description A request that advances an import of znodes from ZooKeeper (the source) into a separate tree in
+         *     orch (the copy). The field `step` selects the action. The cutover is the moment when the copy
+         *     replaces the tree that orch serves to clients.
+         */
         ZkStep: {
             /** @description Whether to discard what was copied so far. */
             again?: boolean;
@@ -8812,7 +10501,8 @@ export interface components {
         } | {
             /**
              * Format: int64
-             * @description The `generation` that the import must have.
+             * @description The import's current `generation`, a counter that increases whenever the import starts
+             *     over. The step is refused if the import has another value.
              */
             generation: number;
             /** @enum {string} */
@@ -8824,7 +10514,8 @@ export interface components {
             fuzzy: boolean;
             /**
              * Format: int64
-             * @description The `generation` that the import must have.
+             * @description The import's current `generation`, a counter that increases whenever the import starts
+             *     over. The step is refused if the import has another value.
              */
             generation: number;
             /** @enum {string} */
@@ -8834,7 +10525,8 @@ export interface components {
         } | {
             /**
              * Format: int64
-             * @description The `generation` that the import must have.
+             * @description The import's current `generation`, a counter that increases whenever the import starts
+             *     over. The step is refused if the import has another value.
              */
             generation: number;
             /** @enum {string} */
@@ -8847,8 +10539,8 @@ export interface components {
             at: string;
             /**
              * Format: int64
-             * @description The import's `attempt`; the step applies only if no cutover was cancelled since it had
-             *     this value.
+             * @description The import's field `attempt`, which counts cancelled cutovers, as the caller last read
+             *     it. The step applies only if no cutover has been cancelled since.
              */
             attempt?: number | null;
             /**
@@ -8890,10 +10582,11 @@ export interface components {
             existing: string;
             /**
              * Format: int64
-             * @description The `generation` that the import must have.
+             * @description The import's current `generation`, a counter that increases whenever the import starts
+             *     over. The step is refused if the import has another value.
              */
             generation?: number | null;
-            /** @description The topmost znode to merge. */
+            /** @description The path of the subtree of the copy that is merged. */
             only: string;
             /** @enum {string} */
             step: "merge";
@@ -8906,7 +10599,8 @@ export interface components {
         } | {
             /**
              * Format: int64
-             * @description The `generation` that the import must have.
+             * @description The import's current `generation`, a counter that increases whenever the import starts
+             *     over. The step is refused if the import has another value.
              */
             generation?: number | null;
             /**
@@ -8950,7 +10644,8 @@ export interface components {
             nodes: number;
             /**
              * Format: int64
-             * @description The current position in the change log, for `?since=` of the watch.
+             * @description The current position in the log of znode changes. Pass it as `?since=` when watching znodes,
+             *     to get all later changes.
              */
             position: number;
             /**
