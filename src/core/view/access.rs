@@ -5,7 +5,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::time::Time;
 
-/// An API token in a list, without its secret.
+/// An API token, as the list of tokens returns it. The token's secret is not included.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TokenRow {
     /// The token's name. The name `everybody` is special: if such a token exists, requests without
@@ -18,7 +18,7 @@ pub struct TokenRow {
     /// The only project where the token is valid; absent: the whole cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
-    /// Permissions beside those of the role, for example `exec:job`.
+    /// The permissions that the token has in addition to those of its role, for example `exec:job`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub allow: Vec<String>,
     /// The projects that list this token's name as a member. Each key is a project, and its value
@@ -43,7 +43,8 @@ pub struct TokenRow {
     pub user: Option<String>,
 }
 
-/// A role that a token has because a role binding gives the role to the token.
+/// A role that an API token has through a role binding. A role binding gives a role to a user,
+/// group, token or job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TokenBinding {
     /// The role.
@@ -67,7 +68,8 @@ pub struct TokenRequest {
     /// The only project where the token is valid.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
-    /// Permissions beside those of the role, for example `exec:job`.
+    /// The permissions that the token gets in addition to those of its role, for example
+    /// `exec:job`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub allow: Vec<String>,
     /// How long the token is valid, for example `90d`; absent: it never expires.
@@ -75,10 +77,10 @@ pub struct TokenRequest {
     pub ttl: Option<String>,
 }
 
-/// A new API token.
+/// The response to a request to create an API token. It has the new token and its secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TokenCreated {
-    /// The token.
+    /// The new token's name, role and other properties.
     pub token: TokenRow,
     /// The token's secret, to send in the header `Authorization: Bearer`. It is returned only this
     /// once. Absent for the token named `everybody`, which applies to requests without a secret.
@@ -86,7 +88,8 @@ pub struct TokenCreated {
     pub secret: Option<String>,
 }
 
-/// A request to create a join token: the secret with which a new host joins the cluster.
+/// A request to create a join token. A join token is the secret with which a new host joins the
+/// cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct JoinTokenRequest {
@@ -103,7 +106,8 @@ pub struct JoinTokenRequest {
     pub rotate: bool,
 }
 
-/// A new join token: the secret with which a new host joins the cluster.
+/// The response to a request to create a join token. A join token is the secret with which a new
+/// host joins the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct JoinTokenCreated {
     /// The join token itself. It is returned only this once.
@@ -119,7 +123,8 @@ pub struct JoinTokenCreated {
     pub servers: Vec<String>,
 }
 
-/// A certificate authority of the cluster.
+/// A certificate authority of the cluster, as the API returns it. It issues the certificates with
+/// which servers, agents and proxies authenticate to each other.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AuthorityRow {
     /// The SHA-256 digest of the authority's certificate.
@@ -135,7 +140,8 @@ pub struct AuthorityRow {
     pub certificate: String,
 }
 
-/// A request to replace the certificate authority.
+/// A request to replace the cluster's certificate authority with a new one. The authority issues
+/// the certificates of servers, agents and proxies.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RotateRequest {
@@ -145,7 +151,7 @@ pub struct RotateRequest {
     pub keep: Option<String>,
 }
 
-/// The caller's identity and permissions.
+/// The response that reports the identity and the permissions of the API's caller.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Whoami {
     /// The name of the caller's token, or `everybody` if the request had no token, or another
@@ -163,18 +169,20 @@ pub struct Whoami {
     pub default_project: Option<String>,
     /// All permissions of the caller, for example `read:job`.
     pub permissions: Vec<String>,
-    /// The projects of which the caller is a member, with its role there.
+    /// The projects that list the caller as a member. Each key is a project, and its value is the
+    /// caller's role in that project.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub member_of: std::collections::BTreeMap<String, String>,
-    /// All permissions of the caller in each project of which it is a member, by project name.
+    /// All permissions of the caller in each project that lists the caller as a member. The key is
+    /// the project's name.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub permissions_in: std::collections::BTreeMap<String, Vec<String>>,
     /// The groups of the logged-in user, written as role bindings name them, for example
     /// `group:sso/ops`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<String>,
-    /// The role bindings that give the caller a role, each in words, for example
-    /// `deployer to group:sso/ops in project shop`.
+    /// The role bindings that apply to the caller, each in words. A role binding gives a role to a
+    /// user, group, token or job. An example is `deployer to group:sso/ops in project shop`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub bindings: Vec<String>,
     /// When the token expires.
@@ -185,7 +193,8 @@ pub struct Whoami {
     pub secure: bool,
 }
 
-/// Parameters of the question whether the caller may do something.
+/// Parameters of a permission check. The check asks whether the caller may perform an action on a
+/// kind of object.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
@@ -197,12 +206,13 @@ pub struct CanQuery {
     /// The project of the object [default: the default project].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
-    /// The object's name [default: all of them].
+    /// The name of the object to check [default: all objects of that kind].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
 }
 
-/// Whether the caller may do something.
+/// The response to a permission check. It says whether the caller may perform the action that the
+/// request named.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CanReply {
     /// Whether the action is allowed.
@@ -213,8 +223,8 @@ pub struct CanReply {
     pub reason: String,
 }
 
-/// A login session of a browser. Its credential has two halves: one is set as a cookie, and the
-/// other is in this reply.
+/// The response to a login from a browser. The credential of the new session has two halves. One
+/// half is set as a cookie, and the other half is in this response.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SessionOpened {
     /// The half of the session's credential that later requests must send in the header

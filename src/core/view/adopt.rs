@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// A request to create a job that adopts containers which Mesos has started: they keep running, and
-/// become the job's replicas.
+/// A request to create a job from containers that Mesos has started. The containers keep running,
+/// and become the job's replicas. This is called adoption.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AdoptRequest {
@@ -19,7 +19,8 @@ pub struct AdoptRequest {
     pub dry_run: bool,
 }
 
-/// A Mesos task that runs as a container.
+/// A Mesos task that a request asks to adopt. An adopted container keeps running, and becomes a
+/// replica of a new job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AdoptTask {
@@ -34,7 +35,8 @@ pub struct AdoptTask {
     pub ports: Vec<u16>,
 }
 
-/// The result of a request to adopt running Mesos containers as the replicas of a new job.
+/// The response to a request to adopt Mesos containers. An adopted container keeps running, and
+/// becomes a replica of a new job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AdoptReply {
     /// The owning project.
@@ -49,7 +51,8 @@ pub struct AdoptReply {
     pub refused: Vec<RefusedTask>,
 }
 
-/// A running Mesos container that is kept as a replica of the new job.
+/// A container that was adopted, in the response to a request to adopt Mesos containers. An adopted
+/// container keeps running, and becomes a replica of a new job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AdoptedTask {
     /// The container's Mesos task ID.
@@ -64,7 +67,8 @@ pub struct AdoptedTask {
     pub ports: BTreeMap<String, u16>,
 }
 
-/// A Mesos task whose container can't be adopted, that is, kept running as a replica of the job.
+/// A Mesos task that can't be adopted, in the response to a request to adopt Mesos containers. An
+/// adopted container keeps running, and becomes a replica of a new job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RefusedTask {
     /// The task's ID in Mesos.

@@ -7,7 +7,8 @@ use super::open_enum::open_enum;
 use super::project::Hours;
 use super::time::Time;
 
-/// Parameters of a request for advice.
+/// Parameters of a request for advice on resources. From measured usage, orch recommends how much
+/// CPU and memory jobs should reserve.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -19,33 +20,35 @@ pub struct AdviceQuery {
     /// How far back the measured resource usage of jobs is considered, from 5m to 30d
     /// [default: 8d].
     pub history: Option<String>,
-    /// How long a job must have been measured before it gets advice [default: 1d, or the value of
-    /// `history` if that is shorter].
+    /// How long a job's usage must have been measured before the job gets advice. The parameter
+    /// `history` sets how far back measurements are read [default: 1d, or `history` if that is
+    /// shorter].
     pub min_history: Option<String>,
 }
 
-/// Advice on the CPU and memory that jobs should reserve, and on when quotas or the cluster will be
-/// full. It is based on measured past usage.
+/// The response to a request for advice on resources. From measured usage, orch recommends how much
+/// CPU and memory jobs should reserve. The advice also forecasts when quotas or the cluster will be
+/// full.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 pub struct AdviceReport {
     /// The result in one sentence.
     pub summary: String,
     /// The findings, ordered by project and job.
     pub advice: Vec<AdviceRow>,
-    /// The changes that follow from the advice, one for each job.
+    /// The recommended changes of CPU and memory, one for each job.
     pub changes: Vec<AdvisedChange>,
     /// The money that the advised changes would save in 30 days; negative if they would cost more.
     /// Null if no prices are set in the cluster's variable `orch/prices`.
     pub monthly_saving: Option<f64>,
-    /// The unit of money.
+    /// The currency of the amounts of money, for example `EUR`.
     pub currency: String,
     /// The reasons why measurements are missing. While any are missing, the advice does not propose
     /// to lower a reservation.
     pub gaps: Vec<String>,
 }
 
-/// One finding of the advice on resources, for example that a task reserves more memory than it
-/// uses.
+/// One finding in a report of advice on resources. From measured usage, orch recommends how much
+/// CPU and memory jobs should reserve. For example, a task may reserve more memory than it uses.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 pub struct AdviceRow {
     /// The kind of the finding.
@@ -82,12 +85,13 @@ pub struct AdviceRow {
 }
 
 open_enum! {
-    /// What the advice has found. `too_large`, `too_small`: a task reserves much more, or less,
-    /// than it uses. `throttled`: its CPU limit often slows it down. `oom_killed`: it was killed at
-    /// its memory limit. `at_limit`: its memory is often close to the limit. `memory_growing`: its
-    /// memory will reach the limit. `idle`: a service does almost nothing. `quota_full`,
-    /// `cluster_full`: reservations will reach a project's quota or the cluster's capacity.
-    /// `too_little_history`: there are too few measurements for advice.
+    /// The kind of a finding in the advice on CPU and memory. `too_large`, `too_small`: a task
+    /// reserves much more, or less, than it uses. `throttled`: the task's CPU limit often slows it
+    /// down. `oom_killed`: the task was killed at its memory limit. `at_limit`: the task's memory
+    /// is often close to the limit. `memory_growing`: the task's memory will reach the limit.
+    /// `idle`: a service does almost nothing. `quota_full`, `cluster_full`: reservations will reach
+    /// a project's quota or the cluster's capacity. `too_little_history`: there are too few
+    /// measurements for advice.
     AdviceKind {
         TooLarge = "too_large",
         TooSmall = "too_small",
@@ -102,7 +106,8 @@ open_enum! {
     }
 }
 
-/// The advised change of one job.
+/// A recommended change of one job's CPU and memory, in a report of advice on resources. From
+/// measured usage, orch recommends how much CPU and memory jobs should reserve.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct AdvisedChange {
     /// The owning project.
@@ -113,7 +118,7 @@ pub struct AdvisedChange {
     pub request: ResizeRequest,
 }
 
-/// New CPU and memory for tasks of a job.
+/// A request to change the CPU and memory of a job's tasks. It sets their reservations and limits.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ResizeRequest {
@@ -126,7 +131,8 @@ pub struct ResizeRequest {
     pub tasks: Vec<TaskResize>,
 }
 
-/// The new CPU and memory of one task. A value that is absent is not changed.
+/// The new CPU and memory of one task, in a request to resize a job. A value that is absent is not
+/// changed.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TaskResize {
@@ -142,7 +148,7 @@ pub struct TaskResize {
     pub memory_limit: Option<u64>,
 }
 
-/// The time over which projects are compared.
+/// Parameters of a request to compare the resource usage and costs of projects.
 #[derive(Debug, Clone, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -151,18 +157,19 @@ pub struct ComparisonQuery {
     pub days: Option<u32>,
 }
 
-/// A comparison of the resource usage and costs of projects.
+/// The response to a request to compare the resource usage and costs of projects.
 #[derive(Debug, Clone, Serialize, ToSchema)]
 pub struct ProjectComparison {
     /// The projects, ordered by name.
     pub projects: Vec<ComparedProject>,
-    /// The unit of money.
+    /// The currency of the costs, for example `EUR`.
     pub currency: String,
     /// The reasons why measurements are missing.
     pub gaps: Vec<String>,
 }
 
-/// Use, waste, cost and trend of a project.
+/// One project in a comparison of projects. It reports the resources that the project reserved and
+/// used, their cost, and the trend of the usage.
 #[derive(Debug, Clone, Serialize, ToSchema)]
 pub struct ComparedProject {
     /// The project.

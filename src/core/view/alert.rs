@@ -10,8 +10,8 @@ use crate::open_enum::open_enum;
 use crate::query::ConsistencyChoice;
 use crate::time::Time;
 
-/// An alert, raised by one of orch's built-in rules or by a rule in a Prometheus rule file. The
-/// test of a rule file, which evaluates its rules against past metrics, returns such rows too.
+/// An alert, as the API returns it. Alerts are raised by orch's built-in rules, or by rules in
+/// Prometheus rule files. A test of a rule file against past metrics returns such rows too.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AlertRow {
     /// The name of the alert's rule.
@@ -25,8 +25,9 @@ pub struct AlertRow {
     pub state: AlertState,
     /// The value of the alert's label `severity`, for example `warning`.
     pub severity: String,
-    /// A short text about the alert: the first of its annotations `summary`, `description` and
-    /// `message` that exists. If it has none of them, its labels as text.
+    /// A short text about the alert. It is taken from the annotation `summary`, `description` or
+    /// `message`, in this order of preference. Without these annotations, it lists the alert's
+    /// labels.
     pub summary: String,
     /// The alert's labels.
     pub labels: BTreeMap<String, String>,
@@ -45,7 +46,8 @@ pub struct AlertRow {
     /// The time when the alert would have ended. Set only in the result of testing a rule file
     /// against past metrics.
     pub resolved_at: Option<Time>,
-    /// The ID of the silence that mutes the alert's notifications, if there is one.
+    /// The ID of the silence that matches the alert, if there is one. A silence mutes the
+    /// notifications of matching alerts for some time.
     pub silence: Option<u64>,
     /// The reason why the alert's notifications are held back; empty if they are not.
     pub suppressed: String,
@@ -86,10 +88,11 @@ open_enum! {
     /// `firing`: the condition has held for long enough. `resolved`: it has ended; this is reported
     /// only when a rule file is tested against past metrics.
     AlertState {
-        /// Its condition holds, but not yet for long enough.
+        /// The alert's condition holds, but not yet for long enough to fire.
         Pending = "pending",
         Firing = "firing",
-        /// It has ended. Only a test of rules reports this.
+        /// The alert has ended. This is reported only when a rule file is tested against past
+        /// metrics.
         Resolved = "resolved",
     }
 }
@@ -103,7 +106,8 @@ pub fn severity_rank(severity: &str) -> u8 {
     }
 }
 
-/// A rule that is built into orch, or an alerting or recording rule from a Prometheus rule file.
+/// A rule in the list of alert rules. It is either built into orch, or an alerting or recording
+/// rule from a Prometheus rule file.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AlertRuleRow {
     /// The name of the alerts that the rule raises. For a recording rule, the name of the metric
@@ -115,7 +119,7 @@ pub struct AlertRuleRow {
     pub r#type: String,
     /// The rule's file; empty for a built-in rule.
     pub file: String,
-    /// The rule's group; empty for a built-in rule.
+    /// The name of the rule's group in its Prometheus rule file. Empty for a built-in rule.
     pub group: String,
     /// The rule's PromQL expression; for a built-in rule, its condition in words.
     pub expr: String,
@@ -127,31 +131,32 @@ pub struct AlertRuleRow {
     pub state: AlertRuleState,
     /// The rule's health: `ok`, `err`, or `unknown` before its first evaluation.
     pub health: String,
-    /// The reason why the rule fails; empty if it does not.
+    /// The reason why the evaluation of the rule fails. Empty if it does not fail.
     pub last_error: String,
     /// The number of the rule's pending and firing alerts.
     pub alerts: u64,
 }
 
 open_enum! {
-    /// The state of a rule. `inactive`: it has no alerts. `pending`: it has alerts, but none fires
-    /// yet. `firing`: one of its alerts fires. `recording`: it is a recording rule, which raises no
-    /// alerts. `disabled`: it is a built-in rule that is switched off.
+    /// The state of an alert rule or a Prometheus recording rule. `inactive`: the rule has no
+    /// alerts. `pending`: the rule has alerts, but none fires yet. `firing`: one of its alerts
+    /// fires. `recording`: the rule records a metric, and raises no alerts. `disabled`: the rule is
+    /// built in, and is switched off.
     AlertRuleState {
-        /// It has no alerts.
+        /// The rule has no alerts.
         Inactive = "inactive",
-        /// It has alerts, and none of them fires.
+        /// The rule has alerts, and none of them fires yet.
         Pending = "pending",
         Firing = "firing",
-        /// It is a recording rule.
+        /// The rule records a metric series, and raises no alerts.
         Recording = "recording",
-        /// It is a built-in rule that is switched off.
+        /// The rule is built into orch, and is switched off.
         Disabled = "disabled",
     }
 }
 
-/// The result of storing or testing a Prometheus rule file. A test evaluates the file's rules
-/// against past metrics, to show which alerts would have fired.
+/// The response to a request to store or test a Prometheus rule file. A test evaluates the file's
+/// rules against past metrics, to show which alerts would have fired.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RuleFileReport {
     /// The file's name.
@@ -174,7 +179,7 @@ pub struct RuleFileReport {
     pub errors: Vec<String>,
 }
 
-/// A list of alerts or rules.
+/// Parameters for listing alerts, or the rules that raise alerts.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -182,7 +187,7 @@ pub struct ListAlerts {
     /// Only the alerts or rules of this project [default: those of all projects, and those of the
     /// cluster itself].
     pub project: Option<String>,
-    /// Only the rules, or the file, of this name.
+    /// Only results for the rule or the Prometheus rule file of this name.
     pub name: Option<String>,
     /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
@@ -192,7 +197,8 @@ pub struct ListAlerts {
     pub cursor: Option<String>,
 }
 
-/// The owner of a rule.
+/// Parameters of a request that changes alert rules. They select the project to which the rules
+/// belong.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]

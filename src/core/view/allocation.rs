@@ -10,8 +10,8 @@ use super::time::Time;
 use crate::model::allocation::{AllocStatus, TaskPhase};
 use crate::open_enum::open_enum;
 
-/// An allocation: one placement of a job's replica on a node. A replica that has no node yet also
-/// gets a row, without an ID and a node.
+/// A row in a list of allocations. An allocation is one placement of a job's replica on a node. A
+/// replica that has no node yet also gets a row, without an ID and a node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct AllocationRow {
     /// The owning project.
@@ -40,7 +40,8 @@ pub struct AllocationRow {
     /// Whether the allocation receives traffic.
     #[serde(default)]
     pub ready: bool,
-    /// Whether the allocation has failed and will not be rescheduled.
+    /// Whether the allocation has failed, and orch will make no further attempt to place its
+    /// replica again.
     #[serde(default)]
     pub gave_up: bool,
     /// The reason why the replica is being moved to another node. This allocation runs until its
@@ -54,7 +55,8 @@ pub struct AllocationRow {
     /// The container ID of the allocation's first task, or `pid:N` for a process.
     pub container_id: Option<String>,
     /// The host port of each port that the job file names, by port name. If the allocation is only
-    /// on cluster networks (overlay networks across nodes), these are the ports in the container.
+    /// on cluster networks, these are the ports in the container. A cluster network is an overlay
+    /// network across nodes.
     pub ports: BTreeMap<String, u16>,
     /// The node's address, at which the allocation's ports are published.
     pub address: Option<String>,
@@ -68,9 +70,9 @@ pub struct AllocationRow {
     pub port_addresses: BTreeMap<String, String>,
     /// The total restarts of all tasks of the allocation.
     pub restarts: u32,
-    /// How often the replica was restarted or rescheduled in this version of the job, counted over
-    /// this allocation and its earlier ones. Absent if that equals `restarts`, which counts only
-    /// this allocation, or if the allocation has ended.
+    /// How often the replica was restarted or rescheduled in this version of the job. The count
+    /// includes the replica's earlier allocations, whereas `restarts` counts only this allocation.
+    /// Absent if both counts are equal, or if the allocation has ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replica_restarts: Option<u32>,
     /// The time when the last of the allocation's tasks started; absent until all have.
@@ -117,10 +119,11 @@ impl From<AllocStatus> for AllocationState {
     }
 }
 
-/// The details of an allocation.
+/// The response with the details of one allocation. An allocation is one placement of a job's
+/// replica on a node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct AllocationStatus {
-    /// The allocation's row in the list of allocations.
+    /// The allocation's summary, with the same fields as in the list of allocations.
     #[serde(flatten)]
     pub row: AllocationRow,
     /// The allocation's tasks, in the order of the job file.
@@ -132,7 +135,7 @@ pub struct AllocationStatus {
     /// The reason why the allocation is being stopped; absent if it is not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop_reason: Option<String>,
-    /// The allocation that this one replaced.
+    /// The ID of the replica's earlier allocation, which this allocation replaced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous: Option<String>,
     /// The number of consecutive failed allocations of the same replica before this one.
@@ -145,7 +148,8 @@ pub struct AllocationStatus {
     pub notes: Vec<NoteRow>,
 }
 
-/// One task of an allocation.
+/// The status of one task of an allocation. A task is a container or a process. An allocation is
+/// one placement of a job's replica on a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TaskRow {
     /// The task's name in the job.
@@ -197,7 +201,7 @@ impl From<TaskPhase> for TaskRowState {
     }
 }
 
-/// The latest result of a task's health check or readiness check.
+/// The latest result of a task's health check or readiness check, in the status of an allocation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CheckRow {
     /// The task.
@@ -224,22 +228,23 @@ open_enum! {
     }
 }
 
-/// An entry in the history of an allocation.
+/// An entry in the history of an allocation. An allocation is one placement of a job's replica on a
+/// node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NoteRow {
     /// The time of the entry.
     pub at: Time,
     /// The text of the entry: what happened.
     pub text: String,
-    /// A stable code for `text`, if it has one.
+    /// A stable, machine-readable code for what the entry's `text` says, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
 }
 
-/// A line of a task's output, sent as one line of `application/x-ndjson`. If the output of an
-/// allocation can't be read completely, its last line has `error` instead of text. If the
-/// allocation's log no longer exists, the servers first send the last lines that they have kept of
-/// it, without `at` and `stream`, and then the line with `error`.
+/// A line of a task's output, in the response to a request for logs. Each is sent as one line of
+/// `application/x-ndjson`. If an allocation's output can't be read completely, the last line has
+/// `error` instead of text. The servers keep the last lines of logs that no longer exist. They send
+/// those lines without `at` and `stream`, before the line with `error`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub struct LogLine {
     /// The line's timestamp: RFC 3339 with nanoseconds.
@@ -248,7 +253,7 @@ pub struct LogLine {
     /// The replica number.
     #[serde(default)]
     pub index: u32,
-    /// The allocation.
+    /// The ID of the allocation that wrote the line, for example `a17`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub id: String,
     /// The task.
@@ -314,7 +319,8 @@ pub mod exec_channel {
     pub const EXIT: u8 = 4;
 }
 
-/// A message on the control channel of an exec connection.
+/// A control message that a client sends over an exec connection. An exec connection runs a command
+/// inside a running task. The message resizes the terminal or sends a signal.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ExecControl {
@@ -326,7 +332,8 @@ pub struct ExecControl {
     pub signal: Option<i32>,
 }
 
-/// A terminal's size in characters.
+/// The size of the terminal of an exec connection, in characters. An exec connection runs a command
+/// inside a running task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TerminalSize {
@@ -336,7 +343,8 @@ pub struct TerminalSize {
     pub rows: u32,
 }
 
-/// The result of an exec: either an exit code or an error.
+/// The last message of an exec connection. An exec connection runs a command inside a running task.
+/// The message has either the command's exit code or an error.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub struct ExecExit {
     /// The process's exit code.

@@ -7,7 +7,8 @@ use super::query::ConsistencyChoice;
 use super::time::Time;
 use crate::model::anomaly::{Anomaly, Signal};
 
-/// Which anomalies to list.
+/// Parameters for listing anomalies. An anomaly is a period in which a metric of a service was
+/// outside its expected range.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -24,16 +25,17 @@ pub struct AnomalyQuery {
     pub consistency: ConsistencyChoice,
 }
 
-/// The anomalies that the cluster still stores. An anomaly is a period in which a metric of a
-/// service was outside its expected range.
+/// The response that lists the anomalies which the cluster still stores. An anomaly is a period in
+/// which a metric of a service was outside its expected range.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct AnomalyList {
     /// The anomalies, newest first.
     pub items: Vec<AnomalyRow>,
 }
 
-/// An anomaly: a period in which a metric of a service was outside its expected range. That range
-/// comes from the service's own past, or, for one replica, from the service's other replicas.
+/// An anomaly, as the API returns it. An anomaly is a period in which a metric of a service was
+/// outside its expected range. That range comes from the service's own past. For a single replica,
+/// it comes from the service's other replicas.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct AnomalyRow {
     /// The owning project.

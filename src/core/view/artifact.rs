@@ -8,15 +8,15 @@ use super::query::ConsistencyChoice;
 /// The header of a downloaded archive with its SHA-256 checksum, in hexadecimal digits.
 pub const CHECKSUM_HEADER: &str = "orch-sha256";
 
-/// The artifacts of one step of a workflow's run: the files that the step has stored. A step with a
-/// `matrix` runs once for each combination of values, called a cell, and each cell has its own set
-/// of artifacts.
+/// The artifacts of one step, in the list of the artifacts of a workflow's run. Artifacts are the
+/// files that a step has stored. A step with a `matrix` runs once for each combination of values.
+/// Each combination is called a cell, and has its own set of artifacts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ArtifactSet {
     /// The step.
     pub step: String,
-    /// The number of the cell (one combination of the step's `matrix` values), from 0. Absent if
-    /// the step has no matrix.
+    /// The number of the cell that stored the files, from 0. A cell is one combination of the
+    /// step's `matrix` values. Absent if the step has no matrix.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cell: Option<u32>,
     /// The stored files and symbolic links, by path.
@@ -24,12 +24,14 @@ pub struct ArtifactSet {
     /// Whether there are more files than `files` lists. A download of the artifacts as a tar
     /// archive has all of them.
     pub truncated: bool,
-    /// The reason why the files can't be listed: they are lost, or their servers are unreachable.
+    /// The reason why the files can't be listed. Either the files are lost, or the servers that
+    /// store them are unreachable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }
 
-/// A file that a step of a workflow has stored as an artifact.
+/// One file in the list of the artifacts of a workflow's run. Artifacts are the files that a step
+/// has stored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ArtifactFile {
     /// The file's path, relative to the step's working directory.
@@ -41,7 +43,8 @@ pub struct ArtifactFile {
     pub link_target: Option<String>,
 }
 
-/// Parameters of the list of a run's artifacts.
+/// Parameters for listing the artifacts of one run of a workflow. Artifacts are the files that a
+/// step has stored.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -60,7 +63,8 @@ pub struct ListArtifacts {
     pub consistency: ConsistencyChoice,
 }
 
-/// Parameters for downloading the artifacts (stored files) of a step of a workflow's run.
+/// Parameters for downloading the artifacts of one step of a workflow's run. Artifacts are the
+/// files that a step has stored.
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct DownloadArtifacts {
@@ -68,8 +72,8 @@ pub struct DownloadArtifacts {
     pub project: Option<String>,
     /// The step.
     pub step: String,
-    /// If the step has a `matrix`, the number of the cell (one combination of its values) whose
-    /// files to download, from 0.
+    /// The number of the cell whose files to download, from 0. A cell is one combination of the
+    /// step's `matrix` values. This applies only to a step with a matrix.
     pub cell: Option<u32>,
     /// The path of one file to download; without it, all files as a tar archive.
     pub path: Option<String>,

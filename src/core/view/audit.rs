@@ -9,8 +9,8 @@ use utoipa::{IntoParams, ToSchema};
 use super::open_enum::open_enum;
 use super::time::Time;
 
-/// A row of a server's audit log. Most rows record a request: its caller, what it asked for, and
-/// its outcome. Each row has a hash that chains it to the previous row.
+/// A row of a server's audit log, as the API returns it. Most rows record a request: its caller,
+/// what it asked for, and its outcome. Each row has a hash that chains it to the previous row.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AuditRow {
     /// The row's number. Each server numbers its own rows, from 1 and without gaps.
@@ -55,9 +55,10 @@ pub struct AuditRow {
     /// variable.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub details: BTreeMap<String, Value>,
-    /// The index that identifies the change. For a write of a variable, it is the index of that
-    /// write. For a server, agent or proxy that joins, it is the index of its admission. Otherwise
-    /// it is the index of the last Raft log entry that the request wrote.
+    /// The index that identifies the change which the request made. Usually this is the index of
+    /// the last Raft log entry that the request wrote. For a write of a variable, it is the index
+    /// of that write. For a server, agent or proxy that joins the cluster, it is the index of its
+    /// admission.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub index: Option<u64>,
     /// If this row summarizes several refused requests or lost rows, their number. Absent if the
@@ -97,17 +98,17 @@ open_enum! {
     /// being written when the server was killed. `lost`: rows could not be written, or were cut
     /// off. `altered`: another program has moved, removed or changed a log file.
     AuditRowKind {
-        /// A request of an API.
+        /// The row records a request to an API.
         Request = "request",
-        /// A call of a member over gRPC.
+        /// The row records a gRPC call that a server, agent or proxy made to this server.
         Call = "call",
-        /// The beginning of a file.
+        /// The row marks the beginning of a file of the audit log.
         File = "file",
-        /// The row before it was being written when the server was killed.
+        /// The previous row is incomplete, because the server was killed while writing that row.
         Torn = "torn",
-        /// Rows could not be written, or were cut off.
+        /// Rows of the audit log could not be written, or were cut off.
         Lost = "lost",
-        /// Another program has moved, removed or changed a file.
+        /// Another program has moved, removed or changed a file of the audit log.
         Altered = "altered",
     }
 }
@@ -133,7 +134,7 @@ fn is_zero(number: &u64) -> bool {
     *number == 0
 }
 
-/// A job that a request has changed.
+/// A job that a request has changed, in the audit log's row for that request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AuditedJob {
     /// The job's project.
@@ -144,7 +145,7 @@ pub struct AuditedJob {
     pub version: u64,
 }
 
-/// Rows of the audit log.
+/// Parameters for reading the audit log. This log records requests with their callers and outcomes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]

@@ -9,7 +9,8 @@ use crate::model::autoscale::{
 };
 use crate::model::time::Millis;
 
-/// The autoscaler's last decision about the number of replicas of a service.
+/// The autoscaler's last decision about the number of replicas of a service, in the service's
+/// status.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct AutoscaleStatus {
     /// The minimum number of replicas.
@@ -19,15 +20,15 @@ pub struct AutoscaleStatus {
     /// The decision as a sentence: the number of replicas, the reason for that number, and any
     /// limit that prevents further scaling.
     pub sentence: String,
-    /// What has set the number of replicas: `submitted` (the job's submission), `load` (measured
-    /// load), `minimum` (the service's minimum), `schedule` (its scaling schedule), `forecast`
-    /// (predicted load), `idle` (it had no requests), `requested` (it had requests), `pinned` (a
-    /// number was fixed by hand), `unpinned` (that has ended) or `stabilizing` (the autoscaler is
-    /// waiting before it scales down).
+    /// What has set the number of replicas. `submitted`: the job's submission. `load`: measured
+    /// load. `minimum`: the service's minimum. `schedule`: its scaling schedule. `forecast`:
+    /// predicted load. `idle`: the service had no requests. `requested`: the service had requests.
+    /// `pinned`: an operator fixed the number. `unpinned`: the fixed number no longer applies.
+    /// `stabilizing`: the autoscaler is waiting before it scales down.
     pub cause: String,
-    /// What keeps the service from the number of replicas that it needs: `max` (its maximum),
-    /// `quota` (its project's quota), `unplaced` (replicas find no node) or `no_measurements` (it
-    /// is not scaled down while metrics are missing).
+    /// What keeps the service from the number of replicas that it needs. `max`: the service's
+    /// maximum. `quota`: its project's quota. `unplaced`: replicas find no node. `no_measurements`:
+    /// metrics are missing, so the service is not scaled down.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held_back_by: Option<String>,
     /// The time when the decision was made.

@@ -8,8 +8,8 @@ use utoipa::ToSchema;
 
 use crate::open_enum::open_enum;
 
-/// A request to start a backfill, which runs a scheduled workflow once for each time that its
-/// schedule has in a past period.
+/// A request to start a backfill. A backfill runs a scheduled workflow for a past period, once for
+/// each scheduled time in that period.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StartBackfill {
@@ -33,8 +33,8 @@ pub struct StartBackfill {
     pub inputs: BTreeMap<String, Value>,
 }
 
-/// The progress of a backfill, which runs a scheduled workflow once for each time that its schedule
-/// has in a past period.
+/// The progress of a backfill, as the API returns it. A backfill runs a scheduled workflow for a
+/// past period, once for each scheduled time in that period.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackfillStatus {
     /// The backfill's number among those of its workflow, from 1.
@@ -55,7 +55,8 @@ pub struct BackfillStatus {
 }
 
 open_enum! {
-    /// The state of a backfill, which runs a workflow for the past times of its schedule.
+    /// The state of a backfill. A backfill runs a scheduled workflow for a past period, once for
+    /// each scheduled time in that period.
     BackfillState {
         Running = "running",
         Succeeded = "succeeded",

@@ -10,9 +10,9 @@ use crate::open_enum::open_enum;
 use crate::time::Time;
 use crate::volume::VolumeCopyState;
 
-/// The settings of a backup: a schedule that saves volumes, or the cluster's state, as snapshots in
-/// a restic repository. Each execution is called a run. Settings that are left out get their
-/// defaults.
+/// The settings of a backup, in requests and responses. A backup saves volumes, or the cluster's
+/// state, on a schedule. It stores them as snapshots in a restic repository. Each execution is
+/// called a run. Settings that are left out get their defaults.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct BackupSettings {
@@ -22,13 +22,14 @@ pub struct BackupSettings {
     /// The region of the S3 bucket [default: the region in the host name if that is one of
     /// Amazon's, otherwise us-east-1].
     pub region: Option<String>,
-    /// Whether the backup saves the cluster's state and its keyring (the keys that encrypt secrets)
-    /// instead of volumes.
+    /// Whether the backup saves the cluster's state and keyring instead of volumes. The keyring has
+    /// the keys that encrypt secrets.
     pub cluster: bool,
     /// Whether to save the volumes of all projects.
     pub all_projects: bool,
-    /// The names of the volumes to save [default: all named volumes except disposable ones, such as
-    /// caches that job files mark with `disposable: true`, and those of system jobs].
+    /// The names of the volumes to save. A disposable volume is one that job files mark with
+    /// `disposable: true`, such as a cache [default: all named volumes, except disposable ones and
+    /// those of system jobs].
     pub volumes: Vec<String>,
     /// The time between runs [default: 1h for the cluster, 24h for volumes].
     pub every: Option<String>,
@@ -76,15 +77,15 @@ pub struct BackupSettings {
     pub timeout: Option<String>,
 }
 
-/// A request to add or replace a backup, which saves volumes or the cluster's state on a schedule.
-/// If an existing backup keeps its repository, credentials that are left out keep their stored
-/// values.
+/// A request to add or replace a backup. A backup saves volumes, or the cluster's state, on a
+/// schedule. It stores them as snapshots in a restic repository. If an existing backup keeps its
+/// repository, credentials that are left out keep their stored values.
 #[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PutBackup {
     /// The backup's settings.
     pub settings: BackupSettings,
-    /// The repository's password. The cluster does not keep it.
+    /// The password of the restic repository. The cluster does not store this password.
     pub password: Option<String>,
     /// S3's access key ID.
     pub access_key_id: Option<String>,
@@ -95,8 +96,9 @@ pub struct PutBackup {
     pub session_token: Option<String>,
 }
 
-/// A backup: a schedule that saves volumes, or the cluster's state, as snapshots in a restic
-/// repository. Each execution is called a run.
+/// The status of a backup, as the API returns it. A backup saves volumes, or the cluster's state,
+/// on a schedule. It stores them as snapshots in a restic repository. Each execution is called a
+/// run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupRow {
     /// The backup's name.
@@ -124,7 +126,7 @@ pub struct BackupRow {
     /// The backup's last runs, newest first.
     pub runs: Vec<BackupRunRow>,
     /// The volumes that the backup saves, with one row for each node that has data of a volume. The
-    /// row that was last saved longest ago comes first.
+    /// rows are ordered by the time of their last backup, oldest first.
     pub volumes: Vec<BackupVolumeRow>,
     /// Warnings about what the backup does not protect.
     pub warnings: Vec<String>,
@@ -132,14 +134,16 @@ pub struct BackupRow {
     /// suggests a loss of data. Each also has a message in `warnings`.
     #[serde(default)]
     pub losses: Vec<BackupLossRow>,
-    /// The warnings that another cluster writes to the same repository, or that old snapshots are
-    /// kept until an operator accepts their expiry. Each is in `warnings` too.
+    /// Warnings about the expiry of snapshots. They report that another cluster writes to the same
+    /// repository, or that old snapshots are kept until an operator accepts their expiry. Each is
+    /// in `warnings` too.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub expiry_warnings: Vec<String>,
 }
 
-/// A volume in which a backup has found much less data than before, which suggests a loss of data.
-/// The last snapshot that has all the data does not expire, so that it can be restored.
+/// A volume that seems to have lost data, in the status of a backup. The backup has found much less
+/// data in the volume than before. The last snapshot with all the data does not expire, so you can
+/// restore the volume from it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupLossRow {
     /// The volume's name in the container engine, such as Docker.
@@ -157,26 +161,27 @@ pub struct BackupLossRow {
 }
 
 open_enum! {
-    /// The state of a scheduled backup. `pending`: it has not run yet. `running`: a run is in
-    /// progress. `succeeded`, `failed`: the outcome of its last run. `late`: a run is overdue.
-    /// `paused`: it waits for a run to be started by hand, so that you can restore from its
+    /// The state of a scheduled backup. `pending`: the backup has not run yet. `running`: a run is
+    /// in progress. `succeeded`, `failed`: the outcome of the last run. `late`: a run is overdue.
+    /// `paused`: the backup waits until you start a run by hand, so that you can restore from its
     /// repository first. `suspended`: no run starts, because the caller that set up the backup has
     /// lost its token or a required permission.
     BackupState {
-        /// It has not run yet.
+        /// The backup has not run yet.
         Pending = "pending",
         Running = "running",
         Paused = "paused",
         /// The caller that set up the backup has lost its token or a required permission.
         Suspended = "suspended",
         Failed = "failed",
-        /// A run is overdue.
+        /// A scheduled run of the backup is overdue.
         Late = "late",
         Succeeded = "succeeded",
     }
 }
 
-/// A run of a backup: one execution, which saves volumes or the cluster's state as snapshots.
+/// One run of a backup, in the backup's status. A run is one execution, which saves volumes or the
+/// cluster's state as snapshots.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupRunRow {
     /// The run's ID.
@@ -197,11 +202,10 @@ pub struct BackupRunRow {
     pub uploaded_bytes: u64,
     /// The longest time for which the run paused a job to copy its volumes, in milliseconds.
     pub pause_ms: u64,
-    /// The run's first errors.
+    /// The errors that occurred in the run. If there are many, only the first ones are listed.
     pub errors: Vec<String>,
-    /// The volumes that were read without pausing their jobs, and whose snapshots may be
-    /// inconsistent because files changed meanwhile. If there are many, only the first ones are
-    /// listed.
+    /// The volumes whose snapshots may be inconsistent. Their jobs were not paused, and files may
+    /// have changed while the run read them. If there are many, only the first ones are listed.
     #[serde(default)]
     pub changed: Vec<BackupChangedRow>,
     /// A warning that a volume seems to have lost data, or that the run has left work for a later
@@ -213,7 +217,8 @@ pub struct BackupRunRow {
     pub removed: Option<BackupRemovedRow>,
 }
 
-/// The expired snapshots that a run has removed.
+/// A summary of the expired snapshots that one run of a backup has removed from the backup's
+/// repository.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupRemovedRow {
     /// The number of snapshots.
@@ -240,7 +245,8 @@ pub struct BackupChangedRow {
 }
 
 open_enum! {
-    /// The state of one run of a backup.
+    /// The state of one run of a backup. A run is one execution, which saves volumes or the
+    /// cluster's state as snapshots.
     BackupRunState {
         Running = "running",
         Succeeded = "succeeded",
@@ -248,8 +254,8 @@ open_enum! {
     }
 }
 
-/// A volume that a backup saves. A named volume can have separate data on several nodes; its data
-/// on one node is called a copy, and each copy has its own row.
+/// A volume in the status of the backup that saves it. A named volume can have separate data on
+/// several nodes. Its data on one node is called a copy, and each copy has its own row.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupVolumeRow {
     /// The volume's name in the container engine, such as Docker.
@@ -258,21 +264,23 @@ pub struct BackupVolumeRow {
     pub node: String,
     /// The time when any backup last saved the copy.
     pub last_backup_at: Option<Time>,
-    /// The name of the backup that last saved this copy of the volume, if that was another backup
-    /// than the one whose status lists this row.
+    /// The name of another backup, if that backup was the last to save this copy of the volume. Not
+    /// set if the backup in this response was the last.
     pub saved_by: Option<String>,
     /// The copy's state, as in the list of volumes.
     pub status: VolumeCopyState,
 }
 
-/// The result of a request that changes a backup or starts a run of it.
+/// The response to a request that changes a backup or starts a run of the backup. A backup saves
+/// volumes, or the cluster's state, on a schedule. It stores them as snapshots in a restic
+/// repository.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupWritten {
     /// The ID of the backup's run that the request has started, if it has started one.
     pub run: Option<u64>,
-    /// After a `PUT` of the backup, the number of existing snapshots that its new retention
-    /// settings would remove. They are kept until you start a run with `accept_expiry`. Absent if
-    /// the number is not known.
+    /// The number of existing snapshots that the backup's new retention settings would remove. They
+    /// are kept until you start a run with the parameter `accept_expiry`. Set only after a `PUT` of
+    /// the backup, and only if the number is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held_snapshots: Option<u64>,
     /// After a `PUT` of the backup, warnings about its settings for how long snapshots are kept.
@@ -280,7 +288,8 @@ pub struct BackupWritten {
     pub warnings: Vec<String>,
 }
 
-/// The snapshots in a backup's repository.
+/// The response that lists the snapshots in a backup's restic repository. A snapshot holds the
+/// saved data of volumes, or the cluster's saved state.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupSnapshots {
     /// The snapshots, newest first.
@@ -289,8 +298,8 @@ pub struct BackupSnapshots {
     pub damaged: u64,
 }
 
-/// A snapshot in a backup's restic repository. It has either the cluster's state, or volumes of one
-/// node as they were at one moment.
+/// One snapshot in a backup's restic repository. It holds either the cluster's state, or volumes of
+/// one node as they were at one moment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupSnapshotRow {
     /// The first digits of the snapshot's ID, as restic shows them.
@@ -307,8 +316,8 @@ pub struct BackupSnapshotRow {
     pub may_be_torn: bool,
     /// The size of the snapshot's contents, in bytes.
     pub bytes: u64,
-    /// Whether the snapshot is of data that this cluster does not currently have: the volume's data
-    /// on that node has been reset or removed since, or the snapshot comes from another cluster.
+    /// Whether the snapshot belongs to an earlier instance of a volume, or to another cluster. An
+    /// earlier instance is a volume's data on a node that has since been reset or removed.
     pub earlier: bool,
     /// The ID of the cluster that made the snapshot. Absent if the snapshot was made by an agent
     /// older than version 0.5.0, which does not record the ID.
@@ -320,7 +329,7 @@ pub struct BackupSnapshotRow {
     pub own: bool,
 }
 
-/// A request to restore a volume from a backup.
+/// A request to restore a volume's files from a snapshot in a backup's repository.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RestoreBackup {
@@ -331,33 +340,35 @@ pub struct RestoreBackup {
     pub snapshot: Option<String>,
     /// The node on which to restore the volume [default: the node that has or had the volume].
     pub node: Option<String>,
-    /// Another name for the restored volume.
+    /// The name under which to restore the volume, if it should differ from the original name.
     pub name: Option<String>,
     /// Whether to replace the contents of a volume that exists.
     #[serde(default)]
     pub replace: bool,
-    /// Whether to restore what can be read of a damaged snapshot.
+    /// Whether to restore the volume even if the snapshot is damaged. Only the readable files are
+    /// then restored.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_damaged: bool,
 }
 
-/// Parameters for restoring a volume from a backup.
+/// Query parameters of a request to restore a volume's files from a backup.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct RestoreBackupQuery {
     /// The backup's project [default: default].
     pub project: Option<String>,
-    /// Whether to answer with 202 as soon as the restore is recorded, instead of waiting for its
-    /// end. Ignored while the cluster uses a log format older than 5. Servers up to version 0.4.0
-    /// refuse the parameter with 400.
+    /// Whether to answer with 202 as soon as the cluster has recorded the request, instead of
+    /// waiting until the volume is restored. Ignored while the cluster uses a log format older
+    /// than 5. Servers up to version 0.4.0 refuse the parameter with 400.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub detach: bool,
 }
 
-/// The outcome of restoring a volume from a backup.
+/// The response to a request to restore a volume from a backup. It is returned once the volume is
+/// restored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupRestored {
-    /// The volume.
+    /// The restored volume.
     pub volume: crate::volume::VolumeRestored,
     /// The snapshot that the volume's contents come from.
     pub snapshot: BackupSnapshotRow,
@@ -371,10 +382,12 @@ pub struct BackupRestored {
     pub unread_count: Option<u64>,
 }
 
-/// A restore from a backup that has begun.
+/// The response to a request to restore a volume from a backup without waiting. The restore has
+/// begun, and continues in the background.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupRestoreStarted {
-    /// The cluster's record of the restore, by whose ID you can follow or cancel it.
+    /// The cluster's record of the running restore of the volume. Use its ID to follow or cancel
+    /// the restore.
     #[serde(flatten)]
     pub operation: crate::volume_operation::OperationRow,
     /// A description of the volume as it will be if the restore succeeds.
@@ -383,15 +396,17 @@ pub struct BackupRestoreStarted {
     pub snapshot: BackupSnapshotRow,
 }
 
-/// The project of backups.
+/// Parameters of a request about backups. They select the project to which the backups belong.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct BackupProject {
-    /// The project [default: default; for the list: all].
+    /// The project to which the backup belongs [default: the project `default`; all projects when
+    /// backups are listed].
     pub project: Option<String>,
 }
 
-/// Parameters for beginning a run.
+/// Parameters for starting a run of a backup now, outside its schedule. A run saves volumes or the
+/// cluster's state as snapshots.
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct RunBackup {
@@ -408,7 +423,7 @@ pub struct RunBackup {
     pub accept_expiry: bool,
 }
 
-/// Parameters for removing a snapshot.
+/// Parameters for removing one snapshot from a backup's restic repository.
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct RemoveBackupSnapshot {

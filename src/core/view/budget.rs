@@ -8,9 +8,9 @@ use utoipa::{IntoParams, ToSchema};
 use super::query::ConsistencyChoice;
 use super::time::Time;
 
-/// What a project, a workflow, one run of a workflow, or one step has spent. Spending is counted in
-/// named amounts: `cost` is money, and steps can report others, such as `tokens`. A budget sets
-/// limits on these amounts.
+/// One row of a report on spending. It covers a project, a workflow, one run of a workflow, or one
+/// step. Spending is counted in named amounts. The amount `cost` is money. Steps can report other
+/// amounts, such as `tokens`. A budget sets limits on these amounts.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 pub struct Spending {
     /// The project.
@@ -35,9 +35,9 @@ pub struct Spending {
     pub message: String,
 }
 
-/// A report of what the runs of workflows have cost. Spending is counted in named amounts: `cost`
-/// is money, and steps can report others, such as `tokens`. Each list starts with the most
-/// expensive entry.
+/// The response that reports what the runs of workflows have cost. Spending is counted in named
+/// amounts. The amount `cost` is money. Steps can report other amounts, such as `tokens`. Each list
+/// starts with the most expensive entry.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct CostReport {
     /// The start of the reported period: the requested start time, rounded down to midnight UTC.
@@ -58,10 +58,10 @@ pub struct CostReport {
     /// The budget of each project, with its spending in the budget's current day, week or month.
     /// Empty if the request asked for one workflow with the parameter `job`.
     pub budgets: Vec<Spending>,
-    /// The spending of each workflow. What other workflows spend when it starts them is not
+    /// The spending of each workflow. If a workflow starts other workflows, their spending is not
     /// included.
     pub workflows: Vec<Spending>,
-    /// The spending of each step. What other workflows spend when it starts them is not included.
+    /// The spending of each step. If a step starts other workflows, their spending is not included.
     pub steps: Vec<Spending>,
     /// The most expensive runs that the cluster still stores. The spending of a run includes that
     /// of the runs which it has started.
@@ -88,7 +88,7 @@ impl CostReport {
     }
 }
 
-/// Which costs are reported.
+/// Parameters of a request for a report on what the runs of workflows have cost.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -97,7 +97,7 @@ pub struct CostQuery {
     pub project: Option<String>,
     /// Only this workflow.
     pub job: Option<String>,
-    /// A time on the first day to report [default: 30 days ago].
+    /// The start of the reported period. It is rounded down to midnight UTC [default: 30 days ago].
     pub since: Option<String>,
     /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
@@ -114,8 +114,8 @@ pub struct RaiseBudget {
     pub limits: BTreeMap<String, f64>,
 }
 
-/// Changes of a project's budget, which limits what its workflows may spend in each period.
-/// Settings that are left out are not changed.
+/// A request to change a project's budget. The budget limits what the project's workflows may spend
+/// in each period. Settings that are left out are not changed.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SetBudget {
@@ -124,7 +124,8 @@ pub struct SetBudget {
     pub limits: BTreeMap<String, Option<f64>>,
     /// The budget's period: `day`, `week` or `month`.
     pub period: Option<String>,
-    /// The percentages of a limit at which a warning is given when spending reaches them.
+    /// The thresholds for warnings, as percentages of a limit. A warning is given when spending
+    /// reaches a threshold.
     #[schema(value_type = Option<Vec<u32>>)]
     pub warn: Option<Vec<u8>>,
     /// What happens to the project's runs when a limit is reached. With `fail`, they fail. With

@@ -6,8 +6,9 @@ use utoipa::ToSchema;
 use crate::model::run::RunId;
 use crate::model::workflow::{CacheKeyPart, CacheMiss};
 
-/// Whether a step of a workflow reused the cached result of an earlier run (a hit), or had to run
-/// (a miss). A step with a `matrix` has this for each combination of its values.
+/// The result of looking up a workflow's step in the cache. On a hit, the step reuses the result of
+/// an earlier run. On a miss, the step has to run. A step with a `matrix` has one result for each
+/// combination of its values.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CacheStatus {
     /// Whether the step reused an earlier result instead of running.

@@ -8,8 +8,8 @@ use crate::model::checks::{
 };
 use crate::model::deployment::Deployment;
 
-/// The steps of a canary deployment, such as shifting traffic, pausing, or a check that compares
-/// the new version with the old one. Canaries are the first replicas of the new version.
+/// The steps of a canary deployment, in the deployment's status. Canaries are the first replicas of
+/// the new version. A step can shift traffic, pause, or compare the new version with the old one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeploymentSteps {
     /// All steps, for example `traffic 5%`.
@@ -20,8 +20,8 @@ pub struct DeploymentSteps {
     /// share is set for them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub traffic: Option<String>,
-    /// Whether the deployment waits at a manual pause that has further steps after it. Resuming the
-    /// deployment continues with those steps, whereas promoting it would skip them.
+    /// Whether the deployment waits at a manual pause that is followed by further steps. Resuming
+    /// the deployment continues with those steps. Promoting the deployment would skip them.
     pub needs_resume: bool,
     /// The current or most recent check, which compares measurements of the new and the old
     /// version.
@@ -29,8 +29,8 @@ pub struct DeploymentSteps {
     pub check: Option<DeploymentCheck>,
 }
 
-/// A check during a canary deployment: it compares measurements of the job's old and new version,
-/// taken over the same period.
+/// The status of a check during a canary deployment. The check compares measurements of the job's
+/// old and new version, taken over the same period.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeploymentCheck {
     /// The position of this check among the deployment's steps, from 1.
@@ -46,7 +46,8 @@ pub struct DeploymentCheck {
     pub criteria: Vec<CheckCriterion>,
 }
 
-/// What a check during a canary deployment has measured for one version of the job.
+/// The measurements of one version of a job, taken by a check during a canary deployment. The check
+/// compares the old version with the new one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CheckFigures {
     /// The number of requests that proxies sent to the version's replicas. Each retry counts as a
@@ -66,8 +67,8 @@ pub struct CheckFigures {
 /// Fields that don't apply to the criterion are empty strings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CheckCriterion {
-    /// The criterion: `requests`, `errors`, `latency`, `restarts`, or `query` or `job` for the
-    /// query or the job that the job file names under `update.checks`.
+    /// The name of the criterion: `requests`, `errors`, `latency`, `restarts`, `query` or `job`.
+    /// The last two stand for the query and the job that the job file names under `update.checks`.
     pub name: String,
     /// The old version's value.
     pub old: String,

@@ -9,7 +9,8 @@ use super::time::Time;
 use crate::model::deployment::DeploymentStatus;
 use crate::open_enum::open_enum;
 
-/// The change of a service or system job from one version to the next.
+/// A deployment, as the API returns it. A deployment replaces the replicas of a service or system
+/// job with those of a new version.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeploymentRow {
     /// The deployment's ID, for example `d17`; never reused.
@@ -29,11 +30,11 @@ pub struct DeploymentRow {
     pub status: DeploymentState,
     /// The reason why the deployment is in this status; may be empty.
     pub reason: String,
-    /// A stable code for `reason`, if it has one.
+    /// A stable, machine-readable code for the explanation in `reason`, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
-    /// If the deployment was reverted, the reason why it failed: the text of `reason` without the
-    /// part that reports the revert.
+    /// The reason why the deployment failed. Present only if the job was then reverted to an
+    /// earlier version. Unlike the field `reason`, this text does not mention the revert.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<String>,
     /// The deployment's progress; absent if there is a newer deployment.
@@ -42,14 +43,16 @@ pub struct DeploymentRow {
     /// What the deployment is waiting for; absent if it is finished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits: Option<DeploymentWait>,
-    /// Whether the deployment is waiting to be promoted, because all its canaries are ready, or, in
-    /// a blue-green deployment, all replicas of the new version.
+    /// Whether the deployment is waiting to be promoted. A canary deployment waits when its
+    /// canaries, the first replicas of the new version, are all ready. A blue-green deployment
+    /// waits when all replicas of the new version are ready.
     pub needs_promotion: bool,
     /// The steps of a canary deployment, with the measurements that compare the old and the new
     /// version. Absent if the deployment has no steps or skips them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub steps: Option<DeploymentSteps>,
-    /// The time when the deployment was promoted.
+    /// The time when the deployment was promoted. Promotion lets a canary or blue-green deployment
+    /// replace the remaining old replicas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub promoted_at: Option<Time>,
     /// If this deployment returns the job to an earlier version after a failed deployment, the ID
@@ -71,10 +74,11 @@ pub struct DeploymentRow {
 }
 
 open_enum! {
-    /// The state of a deployment. `running`: it is in progress, or waits for promotion. `paused`:
-    /// it waits to be resumed. `successful`: all replicas run the new version and are ready.
-    /// `failed`: it has failed or was aborted. `superseded`: a newer version has replaced it, or
-    /// the job was stopped.
+    /// The state of a deployment. A deployment replaces the replicas of a service or system job
+    /// with those of a new version. `running`: the deployment is in progress, or waits for
+    /// promotion. `paused`: it waits to be resumed. `successful`: all replicas run the new version
+    /// and are ready. `failed`: the deployment has failed or was aborted. `superseded`: a newer
+    /// version has replaced it, or the job was stopped.
     DeploymentState {
         Running = "running",
         Paused = "paused",
@@ -96,7 +100,8 @@ impl From<DeploymentStatus> for DeploymentState {
     }
 }
 
-/// The progress of a deployment, in replicas.
+/// The progress of a deployment, counted in replicas. A deployment replaces the replicas of a
+/// service or system job with those of a new version.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeploymentProgress {
     /// Replicas that will run the new version in the end.
@@ -110,7 +115,8 @@ pub struct DeploymentProgress {
     pub old: u32,
 }
 
-/// What a deployment is waiting for.
+/// What an unfinished deployment is waiting for, in the deployment's status. A deployment replaces
+/// the replicas of a service or system job with those of a new version.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeploymentWait {
     /// What the deployment is waiting for, as a phrase that can follow "waiting for", for example
@@ -127,7 +133,8 @@ pub struct DeploymentWait {
     pub then: String,
 }
 
-/// A request to abort a deployment.
+/// A request to abort a deployment that is in progress. A deployment replaces the replicas of a
+/// service or system job with those of a new version.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AbortRequest {
@@ -151,8 +158,8 @@ impl Default for AbortRequest {
 #[serde(deny_unknown_fields)]
 pub struct RollbackRequest {
     /// The version to roll back to [default: the last healthy version that differs from the current
-    /// one]. The default skips versions that were part of a release (a submission of several jobs
-    /// together) that failed and was undone.
+    /// one]. The default skips the versions of a release that failed and was undone. A release is a
+    /// submission of several jobs together.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
 }

@@ -5,7 +5,8 @@ use utoipa::ToSchema;
 
 use super::time::Time;
 
-/// All endpoints of a job at one moment. An endpoint is the address of one port of a ready replica.
+/// The response that lists all endpoints of a job at one moment, for service discovery. An endpoint
+/// is the address of one port of a ready replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Endpoints {
     /// The owning project.
@@ -19,7 +20,8 @@ pub struct Endpoints {
     pub endpoints: Vec<Endpoint>,
 }
 
-/// The address of a port of a ready replica.
+/// An endpoint of a job, for service discovery. An endpoint is the address of one port of a ready
+/// replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Endpoint {
     /// The name of the port in the job file.
@@ -29,7 +31,7 @@ pub struct Endpoint {
     /// The host part of `address`. It is the node's address, unless the job file sets another
     /// address for this port.
     pub host: String,
-    /// The host port.
+    /// The port number in `address`.
     pub host_port: u16,
     /// The port's protocol: `tcp` or `udp`.
     pub protocol: String,
@@ -37,7 +39,7 @@ pub struct Endpoint {
     pub replica: u32,
     /// The version of the job that the replica runs.
     pub version: u64,
-    /// The allocation.
+    /// The ID of the replica's allocation, for example `a17`.
     pub allocation: String,
     /// The replica's node.
     pub node: String,

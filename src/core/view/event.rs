@@ -8,7 +8,8 @@ use crate::model::allocation::AllocStatus;
 use crate::model::node::NodeState;
 use crate::open_enum::open_enum;
 
-/// A change in the cluster. Which fields are present depends on `kind`.
+/// An event in the cluster's history of changes, as the API returns it. Which fields are present
+/// depends on `kind`, the kind of object that has changed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct EventRow {
     /// The event's number. Events are numbered from 1 without gaps. Pass a number as the parameter
@@ -52,8 +53,8 @@ pub struct EventRow {
     /// about.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,
-    /// The version of the job, in an event about a job or a deployment. In an event about a release
-    /// (a submission of several jobs together), the release's number.
+    /// The version of the job, in an event about a job or a deployment. In an event about a
+    /// release, this is the release's number. A release is a submission of several jobs together.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
     /// The allocation ID.
@@ -84,7 +85,7 @@ pub struct EventRow {
     /// Details; may be empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub message: String,
-    /// A stable code for `message`, if it has one.
+    /// A stable, machine-readable code for the text in `message`, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
 }
@@ -111,12 +112,12 @@ impl EventRow {
 }
 
 open_enum! {
-    /// The kind of object that an event is about. Among them, `run` is an execution of a workflow,
-    /// `access` covers tokens, certificate authorities and members of the cluster, `pool` is an
-    /// autoscaled pool of nodes, `source` is a Git repository that the cluster deploys from,
-    /// `release` is a submission of several jobs together, and `marathon` is a deployment made
-    /// through the Marathon-compatible API. `time` means that the cluster's clock was set, and
-    /// `restored` that its state was restored from a snapshot.
+    /// The kind of object that an event is about. `run` is an execution of a workflow. `access`
+    /// covers tokens, certificate authorities, and the admission of servers, agents and proxies.
+    /// `pool` is an autoscaled group of nodes. `source` is a Git repository that the cluster
+    /// deploys from. `release` is a submission of several jobs together. `marathon` is a deployment
+    /// made through the Marathon-compatible API. `time` means that the cluster's clock was set.
+    /// `restored` means that the cluster's state was restored from a snapshot.
     EventRowKind {
         Job = "job",
         Deployment = "deployment",
@@ -135,11 +136,11 @@ open_enum! {
         Volume = "volume",
         Backup = "backup",
         Release = "release",
-        /// A deployment of Marathon's API.
+        /// A deployment that was made through orch's Marathon-compatible API.
         Marathon = "marathon",
-        /// Cluster time was set.
+        /// The cluster's clock was set.
         Time = "time",
-        /// The state was restored from a snapshot.
+        /// The cluster's state was restored from a snapshot.
         Restored = "restored",
     }
 }
@@ -186,7 +187,8 @@ impl From<NodeState> for EventState {
     }
 }
 
-/// A page of events. It is returned instead of a stream if the request has `follow=false`.
+/// The response with one page of the cluster's events. It is returned instead of a stream if the
+/// request has `follow=false`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct EventPage {
     /// The events, oldest first.

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Which of orch's optional features the cluster does not use.
+/// The response that reports which of orch's optional features the cluster does not use.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Features {
     /// The names of the features that are known to be unused. The possible names are `images`,

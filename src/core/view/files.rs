@@ -6,7 +6,8 @@ use utoipa::ToSchema;
 use super::open_enum::open_enum;
 use super::time::Time;
 
-/// A file, directory or link of a task.
+/// An entry in the file system of a task, in the response to a request to browse the task's files.
+/// The entry is a file, a directory or a link.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FileStatus {
     /// The last part of the file's path.
@@ -27,7 +28,7 @@ pub struct FileStatus {
 }
 
 open_enum! {
-    /// The type of a file in a task.
+    /// The type of an entry in the file system of a task.
     FileKind {
         File = "file",
         Directory = "directory",

@@ -6,7 +6,8 @@ use utoipa::ToSchema;
 use super::open_enum::open_enum;
 use super::time::Time;
 
-/// The Mesos framework that launches the tasks of a job.
+/// The status of the Mesos framework that launches a job's tasks. A framework is an external
+/// scheduler that uses orch's Mesos-compatible API.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct FrameworkStatus {
     /// The framework's ID in Mesos' API.
@@ -17,8 +18,8 @@ pub struct FrameworkStatus {
     pub state: FrameworkState,
     /// The time when the framework entered its state.
     pub since: Time,
-    /// The time when the framework's tasks are stopped unless it subscribes again; only while it is
-    /// disconnected.
+    /// The time when orch stops the framework's tasks, unless the framework subscribes again before
+    /// then. Set only while the framework is disconnected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub teardown_at: Option<Time>,
     /// The number of tasks that have ended, but for which the framework has not yet acknowledged
@@ -27,7 +28,8 @@ pub struct FrameworkStatus {
 }
 
 open_enum! {
-    /// The state of the connection of a Mesos framework.
+    /// The state of the connection between a Mesos framework and orch. A framework is an external
+    /// scheduler that uses orch's Mesos-compatible API.
     FrameworkState {
         Connected = "connected",
         Disconnected = "disconnected",

@@ -3,7 +3,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// A dependency between two jobs: the job in `job` depends on the job in `needs`.
+/// One dependency in the graph of dependencies between jobs. The job named in `job` depends on the
+/// job named in `needs`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GraphRow {
     /// The project of the dependent job.

@@ -18,8 +18,9 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::time::Time;
 
-/// A container image for one platform that was pushed to a project. The cluster's servers store
-/// such images, so that no registry is needed. A name whose image has expired also gets a row.
+/// A row in the list of the container images that were pushed to a project. The cluster's servers
+/// store pushed images, so no registry is needed. There is one row for each platform of an image. A
+/// name whose image has expired also gets a row.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ImageView {
     /// The owning project.
@@ -57,7 +58,8 @@ impl ImageView {
     }
 }
 
-/// What a client has to know before it builds an image for a project.
+/// The response with what a client needs to know before it builds a container image and pushes it
+/// to a project. The cluster's servers store pushed images, so no registry is needed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ImageTargets {
     /// The platforms of the nodes that have a container engine such as Docker, for example
@@ -73,7 +75,8 @@ pub struct ImageTargets {
     pub names: Vec<String>,
 }
 
-/// Layers of images.
+/// A list of container image layers, used while an image is pushed to a project. The request lists
+/// the layers of the image. The response lists the layers that still have to be uploaded.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct BlobList {
@@ -82,8 +85,8 @@ pub struct BlobList {
     pub digests: Vec<String>,
 }
 
-/// The last request of an image push: it makes a name refer to one image for each platform. The
-/// layers of these images must already be uploaded to the project.
+/// The request that completes the push of a container image to a project. It makes a name refer to
+/// one image for each platform. The layers of these images must already be uploaded to the project.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ImagePush {
@@ -93,7 +96,8 @@ pub struct ImagePush {
     pub configs: Vec<String>,
 }
 
-/// The result of pushing an image to a project.
+/// The response to a push of a container image to a project. The cluster's servers store pushed
+/// images, so no registry is needed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PushedImageView {
     /// The owning project.
@@ -111,7 +115,8 @@ pub struct PushedImageView {
     pub warnings: Vec<String>,
 }
 
-/// Parameters for removing the name of an image that was pushed to a project.
+/// Parameters for removing a container image that was pushed to a project. The request removes the
+/// name under which the image was pushed.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]

@@ -6,8 +6,8 @@ use utoipa::ToSchema;
 use super::next_step::NextStep;
 use super::time::Time;
 
-/// An incident: a series of failures of one job's tasks. It ends after 15 minutes without a
-/// failure.
+/// An incident, as the API returns it. An incident is a series of failures of one job's tasks. It
+/// ends after 15 minutes without a failure.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct IncidentRow {
     /// The owning project.
@@ -38,9 +38,9 @@ pub struct IncidentRow {
     pub task: String,
     /// The job's version at the last failure.
     pub version: u64,
-    /// The last lines that the task wrote before the incident's last failure. They are included
-    /// only in the status of a job, and there only for the job's newest incident.
+    /// The last lines that the task wrote before the incident's last failure. Included only for the
+    /// newest incident in the status of a job.
     pub output_tail: String,
-    /// The command that shows the output at the time of the last failure.
+    /// A suggested command that shows the task's output at the time of the last failure.
     pub next_step: NextStep,
 }

@@ -17,7 +17,7 @@ use super::run::{RunRow, ScheduleRow};
 use super::source::{CommitRow, JobSource};
 use super::time::Time;
 
-/// A job in a list.
+/// The summary of a job, as the list of jobs returns it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JobRow {
     /// The owning project.
@@ -59,8 +59,8 @@ pub struct JobRow {
     pub failing: u32,
     /// The job's priority, from 1 (lowest) to 100.
     pub priority: u8,
-    /// One line that says why some replicas are not ready. If there is no such reason, it has the
-    /// summary of recent failures that is also in `incident`. May be empty.
+    /// One line that says why some replicas are not ready. If there is no such reason, the line
+    /// summarizes the job's recent failures. May be empty.
     pub message: String,
     /// How often the job's replicas were restarted or rescheduled after a failure, since the job
     /// was created.
@@ -100,10 +100,10 @@ open_enum! {
     }
 }
 
-/// The status of a job.
+/// The response with the detailed status of one job.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JobStatus {
-    /// The job's row in the list of jobs.
+    /// The job's summary, with the same fields as in the list of jobs.
     #[serde(flatten)]
     pub row: JobRow,
     /// A one-line summary of the job's state and the reason.
@@ -140,8 +140,8 @@ pub struct JobStatus {
     /// The reason why the job has its number of replicas, if it is autoscaled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub autoscale: Option<AutoscaleStatus>,
-    /// Whether there is a version to roll back to: an earlier version that was healthy, and that
-    /// differs from the current one in what its replicas run.
+    /// Whether there is a version to roll back to. Such a version is older than the current one,
+    /// was healthy, and runs something different.
     #[serde(default)]
     pub can_roll_back: bool,
     /// The job's ports that are exposed through proxies, and how they are reached.
@@ -157,7 +157,8 @@ pub struct JobStatus {
     /// app or pod definition that orch does not apply as they were sent.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unmet: Vec<String>,
-    /// The images that the image names of the job's current version resolved to.
+    /// The exact container images to which the image names in the job's current version were
+    /// resolved.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub images: Vec<PinnedImage>,
     /// The named volumes that the job's replicas use, with one row for the data of a volume on one
@@ -179,13 +180,14 @@ pub struct JobStatus {
     /// The Mesos framework that launches the job's tasks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub framework: Option<FrameworkStatus>,
-    /// If the current version was made by only scaling or resizing an earlier version, or by a
-    /// change of secrets, variables or dependencies, the number of that earlier version.
+    /// The number of the earlier version from which the current version is derived. Set only if
+    /// nothing but the number of replicas, resources, secrets, variables or dependencies has
+    /// changed since that version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub derived_from: Option<u64>,
 }
 
-/// The exact image to which an image name in the job file resolved in one version of the job.
+/// The exact container image that one version of a job uses for an image name in its job file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PinnedImage {
     /// The name in the job file.
@@ -205,8 +207,9 @@ pub struct PinnedImage {
     pub checked: bool,
 }
 
-/// A job that keeps another job from starting until an operator acts. The other job depends on it,
-/// directly or through further jobs.
+/// A job that keeps another job from starting until an operator acts. It is reported in the status
+/// of the waiting job. The waiting job depends on the blocking job, directly or through further
+/// jobs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BlockingJob {
     /// The name of the blocking job, in the form that the command `orch status` accepts.
@@ -217,7 +220,8 @@ pub struct BlockingJob {
     pub message: String,
 }
 
-/// A port of a job that is exposed through proxies, the cluster's load balancers.
+/// A port that is exposed through proxies, in the status of a job. Proxies are the cluster's load
+/// balancers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ExposedPort {
     /// The port's name.
@@ -225,8 +229,8 @@ pub struct ExposedPort {
     /// Where the proxies accept traffic for this port. Each entry is a host name with a path, or a
     /// port of the proxies, written as `port 10000`.
     pub places: Vec<String>,
-    /// The URL for each entry of `places` that has a host name, with that entry as the key. An
-    /// entry has a URL only while a proxy serves it.
+    /// The URLs at which the port is reached, one for each exposed host name and path. Each key is
+    /// an entry of the list `places`. A URL is listed only while a proxy serves it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub urls: BTreeMap<String, String>,
     /// The load balancer rules that the job file sets for the port, each named by its key in the
@@ -243,7 +247,8 @@ pub struct ExposedPort {
     pub awaited_proxies: Vec<String>,
 }
 
-/// Why replicas of a job are not placed.
+/// The explanation of why no node was found for some replicas of a job. It is part of a job's
+/// status or plan.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Unplaced {
     /// Number of unplaced replicas.
@@ -262,22 +267,23 @@ pub struct Unplaced {
     pub summary: Option<String>,
 }
 
-/// A reason why nodes can't take a replica.
+/// One reason why the scheduler can't place a job's replica on some nodes, with the number of these
+/// nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Refusal {
     /// The reason in words, for example `not enough free memory` or `constraint attr.zone != c`.
     pub reason: String,
-    /// A stable code for `reason`, if it has one.
+    /// A stable, machine-readable code for the text in `reason`, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
     /// Number of nodes with this reason.
     pub nodes: u32,
 }
 
-/// The last failure of a replica.
+/// The last failure of a replica, in the status of a job or a deployment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Failure {
-    /// The allocation.
+    /// The ID of the allocation that failed, for example `a17`.
     pub id: String,
     /// The replica number.
     pub index: u32,
@@ -306,9 +312,9 @@ pub struct Failure {
     pub output_tail: String,
 }
 
-/// The result of submitting job files. Several jobs of a project that are submitted together form a
-/// release, which has a number and can be undone as a whole. A release can also name jobs to
-/// remove, which it stops once its other jobs are up.
+/// The response to a submission of job files. Several jobs of a project that are submitted together
+/// form a release. A release has a number, and can be undone as a whole. A release can also name
+/// jobs to remove. It stops those once its other jobs are up.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SubmitReply {
     /// The jobs, one per document of the job file, in order.
@@ -321,13 +327,14 @@ pub struct SubmitReply {
     /// if the server submitted the other jobs one by one instead of as a release.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stopped: Vec<String>,
-    /// The jobs, as `PROJECT/JOB`, that an earlier release of the submitted jobs should have
-    /// removed. They are still running, because that release ended before it had stopped them.
+    /// The jobs that an earlier release should have removed, but that are still running. That
+    /// release had the same jobs as this submission, and ended before it had stopped the listed
+    /// jobs. Each entry is `PROJECT/JOB`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub left_undone: Vec<String>,
 }
 
-/// A submitted job.
+/// The result for one job, in the response to a submission of job files.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SubmittedJob {
     /// The owning project.
@@ -340,8 +347,8 @@ pub struct SubmittedJob {
     pub changed: bool,
     /// Warnings, for example that no node fits the job.
     pub warnings: Vec<String>,
-    /// The job's named volumes that the cluster has no record of, and that start empty unless their
-    /// node has them already.
+    /// The job's named volumes that are new to the cluster. Such a volume starts empty, unless its
+    /// node already has a volume of that name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub new_volumes: Vec<String>,
     /// The image names that resolve to a different image in this version than before, each reported
@@ -350,7 +357,7 @@ pub struct SubmittedJob {
     pub image_changes: Vec<FieldChange>,
 }
 
-/// The result of a change to a job.
+/// The response to a request that changes one job, for example to scale or stop it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct JobChanged {
     /// The owning project.
@@ -361,8 +368,9 @@ pub struct JobChanged {
     pub version: u64,
     /// Whether anything changed.
     pub changed: bool,
-    /// Warnings about how the change affects the job's volumes, its migrations (batch jobs that
-    /// must succeed before it starts), and the other jobs that were submitted together with it.
+    /// Warnings about how the change affects the job's volumes, its migrations, and the other jobs
+    /// that were submitted together with it. A migration is a batch job that must succeed before
+    /// this job starts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
@@ -373,12 +381,13 @@ pub struct JobChanged {
 pub struct ScaleRequest {
     /// The new number of replicas.
     pub replicas: u32,
-    /// How long an autoscaled service keeps this number, for example `2h` [default: 1h].
+    /// How long an autoscaled service keeps the requested number of replicas before autoscaling
+    /// resumes, for example `2h` [default: 1h].
     #[serde(rename = "for", default, skip_serializing_if = "Option::is_none")]
     pub duration: Option<String>,
 }
 
-/// A version of a job.
+/// One version in a job's history. Each change of a job creates a new version.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JobVersionRow {
     /// The version's number, from 1.
@@ -398,17 +407,18 @@ pub struct JobVersionRow {
     /// Whether a rollback would return to this version if the request named no version.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_rollback_target: bool,
-    /// Warnings against rolling back to this version: it was part of a release (a submission of
-    /// several jobs together) that was undone, or its migration (a batch job that must succeed
-    /// before it starts) may not have run.
+    /// Warnings against rolling back to this version. Either the version was part of a release that
+    /// was undone, or its migration may not have run. A release is a submission of several jobs
+    /// together. A migration is a batch job that must succeed before this job starts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rollback_warnings: Vec<String>,
-    /// The Git commit from which the version was deployed, if it came from a source (a Git
-    /// repository that the cluster follows).
+    /// The Git commit from which the version was deployed. Set only if the cluster deployed the
+    /// version from a Git repository that it follows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<CommitRow>,
-    /// If an earlier version runs exactly the same replicas as this one, for example because the
-    /// job was only scaled since, the number of the first such version.
+    /// The number of the earliest version whose replicas are identical to this version's. For
+    /// example, scaling a job does not change what its replicas run. Not set if there is no such
+    /// earlier version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub same_as: Option<u64>,
     /// The version's deployment; absent for batch jobs, and after it has expired.
@@ -421,7 +431,7 @@ pub struct JobVersionRow {
     pub images: Vec<PinnedImage>,
 }
 
-/// The deployment of a version.
+/// The deployment that rolled out one version of a job, in the job's history of versions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VersionDeployment {
     /// The deployment's ID, for example `d17`.
@@ -432,7 +442,7 @@ pub struct VersionDeployment {
     pub reason: String,
 }
 
-/// A changed field.
+/// A field of a job file that differs between two versions of the job, with its old and new value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FieldChange {
     /// The field's path in the job file, for example `tasks.web.environment.MODE`.

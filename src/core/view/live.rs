@@ -23,35 +23,37 @@ use super::run::{CellRow, RunRow, RunStatus, ScheduleRow, StepRow};
 use super::server::ServerRow;
 use super::zk::ZkImportRow;
 
-/// The name of a live view.
+/// The name of a live view. A live view is the data of one page of the web console. The server
+/// keeps that data up to date over a WebSocket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ViewName {
-    /// The cluster at a glance: [`Overview`].
+    /// A summary of the whole cluster: [`Overview`].
     Overview,
     /// All jobs: [`JobsView`].
     Jobs,
-    /// The job `name`: [`JobView`].
+    /// The job that the parameter `name` selects: [`JobView`].
     Job,
     /// All nodes: [`NodesView`].
     Nodes,
-    /// The node `name`: [`NodeView`].
+    /// The node that the parameter `name` selects: [`NodeView`].
     Node,
-    /// The cluster map: [`MapView`].
+    /// A diagram of the nodes, their replicas, and the connections between jobs: [`MapView`].
     Map,
-    /// All imports from ZooKeeper: [`ImportsView`].
+    /// All imports of data from a ZooKeeper ensemble into orch: [`ImportsView`].
     Imports,
     /// The runs of all workflows: [`RunsView`].
     Runs,
-    /// The run `name`: [`RunView`].
+    /// The run of a workflow that the parameter `name` selects: [`RunView`].
     Run,
     /// All projects: [`ProjectsView`].
     Projects,
-    /// The project `project`: [`ProjectView`].
+    /// The project that the parameter `project` selects: [`ProjectView`].
     Project,
 }
 
-/// All projects.
+/// The data of the web console's page that lists all projects. The server sends this data and its
+/// updates over a WebSocket.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ProjectsView {
     /// The projects, by name.
@@ -63,7 +65,8 @@ pub struct ProjectsView {
     pub capacity: Option<Resources>,
 }
 
-/// A project.
+/// The data of the web console's page about one project. The server sends this data and its updates
+/// over a WebSocket.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ProjectView {
     /// The project's state, its quota, and those of its jobs that have replicas without a node.
@@ -72,12 +75,12 @@ pub struct ProjectView {
     pub used: Used,
 }
 
-/// Parameters for opening a live view: the data of one page of the web console, which the server
-/// keeps up to date over a WebSocket.
+/// Parameters for opening a live view. A live view is the data of one page of the web console. The
+/// server keeps that data up to date over a WebSocket.
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct LiveQuery {
-    /// The view to show.
+    /// The page of the web console whose data to send.
     pub view: ViewName,
     /// For the view of one job or run, its project [default: default]. For the view of a list, the
     /// only project to include [default: all].
@@ -86,8 +89,8 @@ pub struct LiveQuery {
     pub name: Option<String>,
 }
 
-/// A WebSocket message of a live view, which keeps the data of one page of the web console up to
-/// date.
+/// A message that the server sends for a live view. A live view is the data of one page of the web
+/// console. The server keeps that data up to date over a WebSocket.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum LiveMessage {
@@ -101,7 +104,7 @@ pub enum LiveMessage {
     Change(Value),
 }
 
-/// The last measured resource usage.
+/// The last measured CPU and memory usage of replicas or hosts, as the web console shows it.
 #[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 pub struct Used {
     /// CPU, in cores.
@@ -110,7 +113,8 @@ pub struct Used {
     pub memory: u64,
 }
 
-/// The cluster at a glance.
+/// The data of the web console's overview page, which summarizes the whole cluster. The server
+/// sends this data and its updates over a WebSocket.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Overview {
     /// The server that answers.
@@ -138,11 +142,12 @@ pub struct Overview {
     pub deployments: BTreeMap<String, DeploymentRow>,
     /// The servers of the cluster. Empty if the caller lacks the permission read:server.
     pub servers: BTreeMap<String, ServerRow>,
-    /// Number of imports from ZooKeeper in progress.
+    /// The number of imports in progress. An import copies the data of a ZooKeeper ensemble into
+    /// orch.
     pub imports: u32,
 }
 
-/// Something that needs attention.
+/// A problem that needs an operator's attention, on the web console's overview page.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Attention {
     /// The kind of object that needs attention.
@@ -163,7 +168,8 @@ pub struct Attention {
 }
 
 open_enum! {
-    /// The kind of object that needs attention.
+    /// The kind of object that has a problem, in the web console's list of problems that need
+    /// attention.
     AttentionKind {
         Job = "job",
         Run = "run",
@@ -173,7 +179,7 @@ open_enum! {
     }
 }
 
-/// The capacity of the cluster.
+/// The cluster's total, reserved and used resources, on the web console's overview page.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Capacity {
     /// Total resources.
@@ -184,14 +190,15 @@ pub struct Capacity {
     pub used: Used,
 }
 
-/// All jobs.
+/// The data of the web console's page that lists all jobs. The server sends this data and its
+/// updates over a WebSocket.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JobsView {
     /// The jobs, by project and name.
     pub jobs: BTreeMap<String, JobLine>,
 }
 
-/// A job in a list.
+/// One job in the web console's list of jobs, with its resource usage and its last deployment.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JobLine {
     /// The job's row in the list of jobs.
@@ -204,7 +211,8 @@ pub struct JobLine {
     pub deployment: Option<DeploymentRow>,
 }
 
-/// A job.
+/// The data of the web console's page about one job. The server sends this data and its updates
+/// over a WebSocket.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JobView {
     /// The job's status. Its allocations are not included here, but in this view's field
@@ -231,14 +239,15 @@ pub struct JobView {
     pub next_steps: Vec<NextStep>,
 }
 
-/// All nodes.
+/// The data of the web console's page that lists all nodes. The server sends this data and its
+/// updates over a WebSocket.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct NodesView {
     /// The nodes, by name.
     pub nodes: BTreeMap<String, NodeLine>,
 }
 
-/// A node in a list.
+/// One node in the web console's list of nodes, with its resource usage.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct NodeLine {
     /// The node's row in the list of nodes.
@@ -249,7 +258,8 @@ pub struct NodeLine {
     pub used: Option<Used>,
 }
 
-/// A node.
+/// The data of the web console's page about one node. The server sends this data and its updates
+/// over a WebSocket.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct NodeView {
     /// The node's status. Its allocations are not included here, but in this view's field
@@ -261,7 +271,9 @@ pub struct NodeView {
     pub used: BTreeMap<String, Used>,
 }
 
-/// The nodes, their replicas, and the connections between jobs.
+/// The data of the cluster map in the web console. The map shows the nodes, the replicas on them,
+/// and the network connections between jobs. The server sends this data and its updates over a
+/// WebSocket.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct MapView {
     /// The nodes, by name. Empty without the permission read:node.
@@ -279,7 +291,8 @@ pub struct MapView {
     pub connections: Vec<MapConnection>,
 }
 
-/// A node on the web console's map of the cluster.
+/// A node on the cluster map in the web console. The map shows the nodes, the replicas on them, and
+/// the network connections between jobs.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct MapHost {
     /// The node's state.
@@ -293,7 +306,8 @@ pub struct MapHost {
     pub used: Option<Used>,
 }
 
-/// A replica on the web console's map of the cluster.
+/// A replica on the cluster map in the web console. The map shows the nodes, the replicas on them,
+/// and the network connections between jobs.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct MapDot {
     /// The replica number.
@@ -311,14 +325,16 @@ pub struct MapDot {
     pub used: Option<Used>,
 }
 
-/// All imports from ZooKeeper.
+/// The data of the web console's page that lists all imports. An import copies the data of a
+/// ZooKeeper ensemble into orch. The server sends this data and its updates over a WebSocket.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ImportsView {
     /// The imports, by name.
     pub imports: BTreeMap<String, ImportLine>,
 }
 
-/// An import from ZooKeeper.
+/// One import in the web console's list of imports. An import copies the data of a ZooKeeper
+/// ensemble into orch.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ImportLine {
     /// The import's row in the list of imports.
@@ -328,7 +344,8 @@ pub struct ImportLine {
     pub next_step: String,
 }
 
-/// Runs of all workflows.
+/// The data of the web console's page that lists the runs of all workflows. A run is one execution
+/// of a workflow. The server sends this data and its updates over a WebSocket.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct RunsView {
     /// The runs, by project and ID. At most 1000 are included: first the runs that have not ended,
@@ -342,7 +359,8 @@ pub struct RunsView {
     pub schedules: BTreeMap<String, ScheduleRow>,
 }
 
-/// A step of a workflow's run that waits for approval.
+/// A step of a workflow's run that waits for a person's approval, in the web console's list of
+/// runs.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct GateLine {
     /// The owning project.
@@ -351,12 +369,13 @@ pub struct GateLine {
     pub job: String,
     /// The run, for example `release.12`.
     pub id: String,
-    /// The waiting step. Its cells (one execution for each combination of its `matrix` values) are
-    /// left out.
+    /// The step that waits for approval. A step with a `matrix` runs once for each combination of
+    /// values. These single executions are left out here.
     pub step: StepRow,
 }
 
-/// A run (one execution) of a workflow.
+/// The data of the web console's page about one run of a workflow. A run is one execution of the
+/// workflow. The server sends this data and its updates over a WebSocket.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct RunView {
     /// The run's status. Its steps are not included here, but in this view's field `steps`.

@@ -7,7 +7,8 @@ use utoipa::IntoParams;
 /// named `status>`.
 pub const COMPARISONS_HEADER: &str = "orch-log-comparisons";
 
-/// Logs of one allocation.
+/// Parameters for reading the logs of one allocation. An allocation is one placement of a job's
+/// replica on a node.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -38,7 +39,8 @@ pub struct AllocationLogs {
     pub after: Option<u32>,
 }
 
-/// Logs of a job's replicas, merged by timestamp.
+/// Parameters for reading the logs of a job's replicas. The lines of all replicas are returned in
+/// the order of their timestamps.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -83,7 +85,8 @@ pub struct JobLogs {
     pub ended_since: Option<String>,
 }
 
-/// Logs of several jobs, including ended replicas and deleted jobs, merged by timestamp.
+/// Parameters for searching the logs of several jobs. The search includes ended replicas and
+/// deleted jobs. The lines are returned in the order of their timestamps.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]

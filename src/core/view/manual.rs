@@ -3,17 +3,18 @@
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-/// A list of pages.
+/// Parameters for listing or searching the pages of orch's built-in manual.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ListManual {
-    /// Only sections with all of these words.
+    /// Words to search for. Only the sections of the manual that contain all of these words are
+    /// returned.
     pub search: Option<String>,
 }
 
-/// A page of orch's manual. If the request has the parameter `search`, each row is instead a
-/// section of a page that matches the search.
+/// A row in the list of the pages of orch's built-in manual. If the request has the parameter
+/// `search`, each row is instead a section that matches the search.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ManualRow {
     /// The page's name, which you can pass to the command `orch help`.

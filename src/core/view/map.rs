@@ -7,7 +7,8 @@ use super::allocation::AllocationState;
 use super::node::NodeRowState;
 use super::time::Time;
 
-/// The nodes, replicas and connections at one point in time.
+/// The response with the cluster map at one point in time. The map shows the nodes, the replicas on
+/// them, and the network connections between jobs.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct MapReply {
     /// The time of the sample that this map shows. The cluster is sampled every 15 seconds.
@@ -18,12 +19,13 @@ pub struct MapReply {
     pub replicas: Vec<MapReplica>,
     /// Open and recent connections between jobs.
     pub connections: Vec<MapConnection>,
-    /// The reasons why data is missing.
+    /// The reasons why data is missing from the map.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub gaps: Vec<String>,
 }
 
-/// A node.
+/// A node on the cluster map. The map shows the nodes, the replicas on them, and the network
+/// connections between jobs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MapNode {
     /// The node's name.
@@ -32,7 +34,8 @@ pub struct MapNode {
     pub state: NodeRowState,
 }
 
-/// A replica.
+/// A replica on the cluster map. The map shows the nodes, the replicas on them, and the network
+/// connections between jobs.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 pub struct MapReplica {
     /// The project.
@@ -41,7 +44,7 @@ pub struct MapReplica {
     pub job: String,
     /// The replica number.
     pub index: u32,
-    /// The allocation.
+    /// The ID of the replica's allocation, for example `a17`.
     pub id: String,
     /// The replica's node.
     pub node: String,
@@ -51,14 +54,15 @@ pub struct MapReplica {
     pub state: AllocationState,
 }
 
-/// The connections from the replicas of a job to one destination.
+/// The network connections from the replicas of one job to one destination, on the cluster map. The
+/// map shows the nodes, the replicas on them, and the network connections between jobs.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub struct MapConnection {
     /// The project of the job that opens the connections. Empty if `job` is the placeholder
     /// `(proxy)`.
     pub project: String,
-    /// The job that opens the connections. It is the placeholder `(proxy)` for connections that
-    /// come through a proxy from clients that are not known to be a job.
+    /// The job that opens the connections. The placeholder `(proxy)` stands for clients that
+    /// connect through a proxy, and that orch can't identify as a job.
     pub job: String,
     /// The destination: `PROJECT/JOB`, an address outside of the cluster, or `(proxy)` if the service
     /// behind a proxy is not known.

@@ -6,7 +6,7 @@ use utoipa::ToSchema;
 
 use super::time::Time;
 
-/// Warnings about how orch's Marathon-compatible API is being used.
+/// The response with warnings about how orch's Marathon-compatible API is being used.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub struct MarathonStatus {
     /// The callers that used the Marathon-compatible API without a token in the last day, the
@@ -17,7 +17,7 @@ pub struct MarathonStatus {
     pub unmet: Vec<String>,
 }
 
-/// A caller without a token.
+/// A client that has called orch's Marathon-compatible API without a token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AnonymousCaller {
     /// The caller's IP address.

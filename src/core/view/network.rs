@@ -3,8 +3,9 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// A cluster network: an overlay network across nodes, which job files declare with
-/// `scope: cluster`. The allocations on it are its members.
+/// A cluster network, as the API returns it. A cluster network is an overlay network across nodes.
+/// Job files declare one with `scope: cluster`. The allocations on the network are called its
+/// members.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct NetworkRow {
     /// The owning project.
@@ -17,15 +18,15 @@ pub struct NetworkRow {
     /// a job, or to one particular replica.
     #[serde(default)]
     pub services: Vec<NetworkServiceRow>,
-    /// The jobs from outside the network that may connect to its members, as `PROJECT/JOB`. Members
-    /// name them under `allow` in their job files.
+    /// The jobs from outside the network that may connect to the allocations on it, as
+    /// `PROJECT/JOB`. Jobs on the network grant this with `allow` in their job files.
     pub allow: Vec<String>,
     /// Warnings about what needs attention.
     pub warnings: Vec<String>,
 }
 
-/// A service address: a stable IP address on a cluster network (an overlay network across nodes)
-/// that leads to the ready replicas of a job.
+/// A service address on a cluster network. A service address is a stable IP address that leads to
+/// the ready replicas of a job. A cluster network is an overlay network across nodes.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct NetworkServiceRow {
     /// The job's name.
@@ -40,7 +41,8 @@ pub struct NetworkServiceRow {
     pub replica: Option<u32>,
 }
 
-/// An allocation on a cluster network, which is an overlay network across nodes.
+/// An allocation that is attached to a cluster network. A cluster network is an overlay network
+/// across nodes.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct NetworkMemberRow {
     /// The job's name.
@@ -60,8 +62,8 @@ pub struct NetworkMemberRow {
     pub ready: bool,
 }
 
-/// The WireGuard tunnels of the nodes. They carry the traffic of cluster networks, which are
-/// overlay networks across nodes.
+/// The response that lists the WireGuard tunnels of the nodes. The tunnels carry the traffic of
+/// cluster networks. A cluster network is an overlay network across nodes.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct TunnelList {
     /// The address range of all cluster networks.
@@ -70,8 +72,8 @@ pub struct TunnelList {
     pub items: Vec<TunnelRow>,
 }
 
-/// The WireGuard tunnel and the IP addresses with which one node takes part in cluster networks,
-/// which are overlay networks across nodes.
+/// The WireGuard tunnel and the IP addresses that one node uses for cluster networks. A cluster
+/// network is an overlay network across nodes.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct TunnelRow {
     /// The node.
@@ -86,8 +88,8 @@ pub struct TunnelRow {
     pub port: Option<u16>,
     /// The public key of the node's tunnel, in Base64.
     pub public_key: Option<String>,
-    /// The number of IP addresses that are in use by those allocations on the node that have not
-    /// ended.
+    /// The number of IP addresses that the node's allocations currently use. Ended allocations are
+    /// not counted.
     pub addresses: usize,
     /// The number of IP addresses that belonged to allocations which have ended, and that can't be
     /// reused yet.
@@ -97,8 +99,9 @@ pub struct TunnelRow {
     pub problem: Option<String>,
 }
 
-/// The result of testing whether traffic on cluster networks (overlay networks across nodes) gets
-/// from one node to another.
+/// The result of a connectivity test between two nodes. The test checks whether the traffic of
+/// cluster networks gets from one node to the other. A cluster network is an overlay network across
+/// nodes.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct PathRow {
     /// The sending node.

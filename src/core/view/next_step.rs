@@ -11,7 +11,7 @@ use super::job::{JobState, JobStatus};
 use crate::model::reason::legacy;
 use crate::volume::{JobVolume, VolumeCopyState};
 
-/// A suggested command.
+/// A command that a response suggests to the user as the next step.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NextStep {
     /// The command, as typed in a shell.

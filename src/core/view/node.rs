@@ -11,24 +11,24 @@ use super::time::Time;
 use crate::model::node::NodeState;
 use crate::open_enum::open_enum;
 
-/// A node in a list.
+/// The summary of a node, as the list of nodes returns it. A node is a host that runs an agent.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct NodeRow {
     /// The node's name, chosen by the operator.
     pub name: String,
-    /// The ID that is stored in the data directory of the node's agent, and identifies that
-    /// directory, as 16 hexadecimal digits.
+    /// The ID of the data directory of the node's agent, as 16 hexadecimal digits. The ID is stored
+    /// in that directory.
     pub id: String,
     /// The node's state; `degraded`: its host has a fault; `suspect`: heartbeats are missing.
     pub state: NodeRowState,
     /// The reason for the state; empty when ready.
     pub reason: String,
-    /// A stable code for `reason`, if it has one.
+    /// A stable, machine-readable code for the explanation in `reason`, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
     /// Whether new work may be placed on the node.
     pub eligible: bool,
-    /// The node's class, chosen by the operator; may be empty.
+    /// The node's class. This is a label that the operator chooses to group nodes. May be empty.
     pub class: String,
     /// The address at which the node's ports are published.
     pub address: String,
@@ -59,18 +59,18 @@ pub struct NodeRow {
 }
 
 open_enum! {
-    /// The state of a node. `ready`: its agent is connected. `probation`: it gets no new replicas
-    /// for a while, because it was lost too often or tasks failed to start on it. `degraded`: its
-    /// host has a fault, such as a nearly full disk. `draining`: its replicas are being moved away.
-    /// `suspect`: heartbeats are missing. `lost`: they have been missing for longer than the node
-    /// timeout. `left`: its agent has stopped all tasks and signed off.
+    /// The state of a node. `ready`: its agent is connected. `probation`: the node gets no new
+    /// replicas for a while, because it was lost too often or tasks failed to start on it.
+    /// `degraded`: its host has a fault, such as a nearly full disk. `draining`: its replicas are
+    /// being moved away. `suspect`: heartbeats are missing. `lost`: heartbeats have been missing
+    /// for longer than the node timeout. `left`: its agent has stopped all tasks and signed off.
     NodeRowState {
         Ready = "ready",
         Probation = "probation",
-        /// Its host has a fault.
+        /// The node's host has a fault, such as a nearly full disk.
         Degraded = "degraded",
         Draining = "draining",
-        /// Heartbeats are missing, but it is not lost yet.
+        /// The node's heartbeats are missing, but the node does not count as lost yet.
         Suspect = "suspect",
         Lost = "lost",
         Left = "left",
@@ -87,10 +87,10 @@ impl From<NodeState> for NodeRowState {
     }
 }
 
-/// The details of a node.
+/// The response with the details of one node. A node is a host that runs an agent.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct NodeStatus {
-    /// The node's row in the list of nodes.
+    /// The node's summary, with the same fields as in the list of nodes.
     #[serde(flatten)]
     pub row: NodeRow,
     /// The names of the features that the node's agent supports. Absent for agents up to version
@@ -117,7 +117,8 @@ pub struct NodeStatus {
     pub placed: Vec<AllocationRow>,
 }
 
-/// The drain of a node.
+/// The progress of a node's drain, in the node's status. A drain moves replicas off a node, for
+/// example before maintenance.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DrainRow {
     /// The time when the drain started.
@@ -138,7 +139,8 @@ pub struct DrainRow {
     pub volumes: Vec<crate::volume_move::DrainVolume>,
 }
 
-/// An allocation that is still on a node which is being drained.
+/// An allocation that is still on a draining node. A drain moves replicas off a node, for example
+/// before maintenance.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DrainLeft {
     /// The allocation.
@@ -149,8 +151,8 @@ pub struct DrainLeft {
     /// The replica's name and the reason why it is still on the node, for example
     /// `db.0 stays: its data (volume pg) is on n1`.
     pub message: String,
-    /// Whether the allocation will move or end without an operator's help. If not, it stays until
-    /// the drain's deadline stops it, provided that the drain has a deadline.
+    /// Whether the drain will move or stop the allocation without waiting for its deadline. If not,
+    /// the allocation runs until it ends by itself, or until the drain's deadline passes.
     pub moves: bool,
     /// Whether the allocation belongs to a service and has no replacement on another node yet. If
     /// the drain's deadline passed now, it would be stopped without a replacement.
@@ -158,7 +160,7 @@ pub struct DrainLeft {
     pub alone: bool,
 }
 
-/// The resource usage of a node.
+/// The last measured resource usage of a node, in the node's status.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct NodeUsage {
     /// Cores in use.
@@ -171,7 +173,7 @@ pub struct NodeUsage {
     pub containers_running: u32,
 }
 
-/// A request to change whether a node is eligible for new work.
+/// A request to allow or forbid the placement of new replicas on a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct EligibilityRequest {
@@ -179,7 +181,7 @@ pub struct EligibilityRequest {
     pub eligible: bool,
 }
 
-/// A request to drain a node.
+/// A request to drain a node. A drain moves replicas off a node, for example before maintenance.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DrainRequest {
@@ -187,8 +189,9 @@ pub struct DrainRequest {
     /// on the node are stopped at once [default: never].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline: Option<String>,
-    /// Whether to move the data of all named volumes to other nodes together with their jobs.
-    /// Otherwise only volumes that job files mark with `move: auto` are moved.
+    /// Whether to move the data of named volumes to other nodes together with their jobs. Volumes
+    /// that job files mark as `disposable` are not moved. If this is false, only volumes that job
+    /// files mark with `move: auto` are moved.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub move_volumes: bool,
 }

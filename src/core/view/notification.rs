@@ -10,7 +10,9 @@ use super::open_enum::open_enum;
 use super::time::Time;
 use crate::model::notification::ReceiverKind;
 
-/// The owner of a receiver or a silence.
+/// Parameters of a request about a receiver or a silence. They select the project to which it
+/// belongs. A receiver is a destination for notifications about alerts, such as a webhook or email
+/// addresses. A silence mutes the notifications of matching alerts for some time.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -20,8 +22,8 @@ pub struct NotificationOwner {
     pub project: Option<String>,
 }
 
-/// Where and how a receiver sends notifications about alerts. These settings are stored encrypted,
-/// and the API never returns them.
+/// Where and how notifications about alerts are sent, in a request to create or replace a receiver.
+/// These settings are stored encrypted, and the API never returns them.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ReceiverDestination {
@@ -70,8 +72,9 @@ impl fmt::Debug for ReceiverDestination {
 }
 
 open_enum! {
-    /// The type of a receiver, which is a destination for notifications about alerts. A `heartbeat`
-    /// receiver gets a regular POST, for an outside service that raises an alarm when those stop.
+    /// The type of a receiver. A receiver is a destination for notifications about alerts, such as
+    /// a webhook or email addresses. A `heartbeat` receiver gets a POST at regular intervals. It is
+    /// meant for an outside service that raises an alarm when these requests stop.
     ReceiverType {
         Webhook = "webhook",
         PagerDuty = "pagerduty",
@@ -95,7 +98,8 @@ impl From<ReceiverKind> for ReceiverType {
     }
 }
 
-/// The settings of a receiver, which is a destination for notifications about alerts.
+/// A request to create or replace a receiver. A receiver is a destination for notifications about
+/// alerts, such as a webhook or email addresses.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct PutReceiver {
@@ -123,7 +127,8 @@ pub struct PutReceiver {
     pub repeat_interval: Option<String>,
 }
 
-/// A receiver: a destination for notifications about alerts, such as a webhook or email addresses.
+/// The settings and the delivery status of a receiver, as the API returns them. A receiver is a
+/// destination for notifications about alerts, such as a webhook or email addresses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ReceiverRow {
     /// The project whose alerts the receiver gets. Null if it gets all alerts of the cluster.
@@ -150,9 +155,9 @@ pub struct ReceiverRow {
     pub group_interval: String,
     /// The time after which a notification is repeated.
     pub repeat_interval: String,
-    /// The number of alerts about which the receiver has not yet been notified that they fire or
-    /// are resolved. This includes alerts whose notifications are suppressed, for example by a
-    /// silence.
+    /// The number of alerts for which a notification to the receiver is still outstanding. The
+    /// notification reports that the alert fires or is resolved. Alerts whose notifications are
+    /// suppressed, for example by a silence, count too.
     pub queued: u64,
     /// The number of notifications about resolved alerts that were discarded because the receiver's
     /// queue was full.
@@ -170,20 +175,22 @@ pub struct ReceiverRow {
 }
 
 open_enum! {
-    /// Whether notifications about alerts reach a receiver. `unused`: nothing was delivered to it
-    /// yet. `healthy`, `failing`: deliveries succeed, or fail. `paused`: deliveries were paused
-    /// when the receiver was restored from a snapshot.
+    /// Whether notifications about alerts reach a receiver. `unused`: nothing was delivered to the
+    /// receiver yet. `healthy`: deliveries succeed. `failing`: deliveries fail. `paused`:
+    /// deliveries were paused when the cluster's state was restored from a snapshot.
     ReceiverState {
-        /// Nothing was delivered to it yet.
+        /// No notification was delivered to the receiver yet.
         Unused = "unused",
         Healthy = "healthy",
         Failing = "failing",
-        /// A restore has paused it.
+        /// Deliveries to the receiver were paused when the cluster's state was restored from a
+        /// snapshot.
         Paused = "paused",
     }
 }
 
-/// A request to create a silence, which mutes the notifications of matching alerts for some time.
+/// A request to create a silence. A silence mutes the notifications of matching alerts for some
+/// time.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct PutSilence {
@@ -204,7 +211,8 @@ pub struct PutSilence {
     pub comment: String,
 }
 
-/// A silence, which mutes the notifications of matching alerts for some time.
+/// A silence, as the API returns it. A silence mutes the notifications of matching alerts for some
+/// time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SilenceRow {
     /// The silence's ID.

@@ -7,24 +7,27 @@ use utoipa::ToSchema;
 
 use super::job::{FieldChange, Unplaced};
 
-/// The plan of a job file: a dry run that shows what submitting the file would change.
+/// The response to a request to plan a job file. A plan is a dry run that shows what submitting a
+/// job file would change.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct PlanReply {
     /// The plans of the jobs, one per document of the job file, in order.
     pub jobs: Vec<JobPlan>,
 }
 
-/// What submitting a job file would change for one of its jobs.
+/// The plan for one job of a job file. A plan is a dry run that shows what submitting a job file
+/// would change.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JobPlan {
     /// The owning project.
     pub project: String,
     /// The job's name in its project.
     pub job: String,
-    /// The job's type: `service`, `batch` or `system`.
+    /// The job's type: `service`, `batch`, `system` or `workflow`.
     pub r#type: String,
-    /// What the submission would do to the job: `create` it, `update` it, `start` it again because
-    /// it is stopped or finished, or nothing (`none`).
+    /// What the submission would do to the job. `create`: the job is new. `update`: the job would
+    /// change. `start`: the job is stopped or finished, and would start again. `none`: nothing
+    /// would change.
     pub action: String,
     /// The job's current version; 0 if it does not exist.
     pub version_now: u64,
@@ -43,18 +46,19 @@ pub struct JobPlan {
     pub unplaced: Option<Unplaced>,
     /// Warnings, for example that no node fits the job.
     pub warnings: Vec<String>,
-    /// The job's named volumes that the cluster has no record of, and that start empty unless their
-    /// node has them already.
+    /// The job's named volumes that are new to the cluster. Such a volume starts empty, unless its
+    /// node already has a volume of that name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub new_volumes: Vec<String>,
-    /// The images that the job would run on the first nodes on which it would be placed. For a
-    /// workflow, or for replicas that would get no node, the images are those on the nodes that
-    /// could run them. Image names that are resolved at a registry at each start are left out.
+    /// The container images that the job would run on the first nodes that get its replicas. For a
+    /// workflow or for unplaced replicas, the list covers the nodes that could run them. An image
+    /// name is left out if it is resolved at a registry at each start.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub images: Vec<PlannedImage>,
 }
 
-/// The image to which an image name in the job file would resolve on one node.
+/// The container image that one node would use for an image name in the job file. It is part of a
+/// plan. A plan is a dry run that shows what submitting a job file would change.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub struct PlannedImage {
     /// The name in the job file.
@@ -76,14 +80,16 @@ pub struct PlannedImage {
     pub problem: Option<String>,
 }
 
-/// What submitting a job file would do to the data of its jobs.
+/// The response to a dry run that checks how submitting a job file would affect the data in its
+/// jobs' volumes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VolumePlanReply {
-    /// A warning for each volume whose data a job would no longer get.
+    /// A warning for each volume whose data would no longer be available to its job after the
+    /// submission.
     pub warnings: Vec<String>,
 }
 
-/// What would keep the jobs of a job file from starting.
+/// The response to a dry run that checks what would keep the jobs of a job file from starting.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub struct StartPlanReply {
     /// Why no node could run a job or one of its steps; empty if each fits a node.
@@ -93,7 +99,8 @@ pub struct StartPlanReply {
     pub triggers: Vec<String>,
 }
 
-/// A replica that would be placed.
+/// A replica that would be placed on a node, in a plan. A plan is a dry run that shows what
+/// submitting a job file would change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PlannedPlacement {
     /// The job.
@@ -109,7 +116,8 @@ pub struct PlannedPlacement {
     pub replaces: Option<String>,
 }
 
-/// An allocation that would be stopped.
+/// An allocation that would be stopped, in a plan. A plan is a dry run that shows what submitting a
+/// job file would change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PlannedStop {
     /// The job.

@@ -8,8 +8,8 @@ use crate::jobfile::writer::duration;
 use crate::model::policy::{Policy, PolicyCheck, PolicyRule};
 use crate::model::quota::Measure;
 
-/// An admission policy: rules that a job must meet to be accepted. The fields are those of the
-/// policy's file.
+/// An admission policy, as the API returns it. An admission policy has rules that a job must meet
+/// to be accepted. The fields are those of the policy's file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PolicyRow {
     /// The policy's name.
@@ -20,8 +20,9 @@ pub struct PolicyRow {
     /// The policy's rules.
     #[schema(value_type = Vec<Object>)]
     pub rules: Vec<Map<String, Value>>,
-    /// The external image scanner that must approve each image of a job, if the policy has one: its
-    /// `url`, its `timeout`, and in `silent` whether to `allow` or `refuse` if it does not answer.
+    /// The external image scanner that must approve each image of a job, if the policy has one. The
+    /// object has the scanner's `url` and `timeout`. Its key `silent` says whether to `allow` or
+    /// `refuse` the job if the scanner gives no valid answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>)]
     pub scanner: Option<Value>,
@@ -67,7 +68,8 @@ fn rule(rule: &PolicyRule) -> Map<String, Value> {
     std::iter::once((key.to_owned(), value)).chain(message).collect()
 }
 
-/// The project whose policies a request is about.
+/// Parameters of a request about admission policies. They select the project to which the policies
+/// apply. An admission policy has rules that a job must meet to be accepted.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -77,8 +79,8 @@ pub struct PolicyQuery {
     pub project: Option<String>,
 }
 
-/// The result of testing admission policies against the existing jobs: which of them the policies
-/// would refuse.
+/// The response to a test of admission policies. An admission policy has rules that a job must meet
+/// to be accepted. The test reports which existing jobs the policies would refuse.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PolicyTest {
     /// The number of existing jobs to which the policies apply.
@@ -86,13 +88,14 @@ pub struct PolicyTest {
     /// The number of job versions that were tested: the stored versions of all jobs to which the
     /// policies apply.
     pub versions: u64,
-    /// The refusals, ordered by job, newest version first.
+    /// The violations of the policies' rules, ordered by job, newest version first.
     pub refusals: Vec<PolicyRefusal>,
     /// The number of further refusals that are not listed.
     pub more: u64,
 }
 
-/// A rule of an admission policy that one or more versions of an existing job violate.
+/// A violation that a test of admission policies has found. One or more versions of an existing job
+/// break a rule of a policy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PolicyRefusal {
     /// The job's project.

@@ -5,9 +5,9 @@ use utoipa::ToSchema;
 
 use crate::open_enum::open_enum;
 
-/// The settings of a pool: a group of nodes that orch grows and shrinks with demand. To start or
-/// stop hosts, orch calls the pool's provider, which is a webhook or a batch job of yours. Set
-/// either `webhook` or `job`.
+/// A request to create or replace a node pool. A pool is a group of nodes that orch grows and
+/// shrinks with demand. To start or stop hosts, orch calls the pool's provider. The provider is a
+/// webhook or a batch job of yours. Set either `webhook` or `job`.
 #[derive(Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PutPool {
@@ -34,8 +34,9 @@ pub struct PutPool {
     pub drain_timeout: Option<String>,
 }
 
-/// A pool: a group of nodes that orch grows and shrinks with demand. To start or stop hosts, orch
-/// calls the pool's provider, which is a webhook or a batch job of yours.
+/// The status of a node pool, as the API returns it. A pool is a group of nodes that orch grows and
+/// shrinks with demand. To start or stop hosts, orch calls the pool's provider. The provider is a
+/// webhook or a batch job of yours.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct PoolRow {
     /// The pool's name.
@@ -48,8 +49,8 @@ pub struct PoolRow {
     pub min: usize,
     /// The maximum number of nodes.
     pub max: usize,
-    /// The number of nodes that the pool should have: those that have joined (`nodes`) plus those
-    /// that are being started (`booting`).
+    /// The number of nodes that the pool should have. This counts the nodes that have joined, and
+    /// the nodes that are being started.
     pub wanted: usize,
     /// The nodes that have joined, without those that are stopping.
     pub nodes: Vec<String>,
@@ -78,7 +79,8 @@ pub struct PoolRow {
 }
 
 open_enum! {
-    /// The state of a pool of nodes.
+    /// The state of a node pool. A pool is a group of nodes that orch grows and shrinks with
+    /// demand.
     PoolRowState {
         Steady = "steady",
         Growing = "growing",

@@ -7,9 +7,9 @@ use super::time::Time;
 use crate::model::preview::PreviewSpec;
 use crate::source::SourceRowState;
 
-/// The settings for previews of a source, which is a Git repository that the cluster deploys from.
-/// A preview is a temporary project that runs the jobs of one branch. Setting previews requires the
-/// permission write:project.
+/// The settings for previews of Git branches. A preview is a temporary project that runs the jobs
+/// of one branch. Previews belong to a source, which is a Git repository that the cluster deploys
+/// from. Setting previews requires the permission write:project.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PreviewSettings {
@@ -19,8 +19,8 @@ pub struct PreviewSettings {
     /// project of the source].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub like: Option<String>,
-    /// The quota of each preview's project [default: cpu=2,memory=4Gi,replicas=20,jobs=20, or the
-    /// quota of the template project in `like` where that is lower].
+    /// The quota of each preview's project [default: cpu=2,memory=4Gi,replicas=20,jobs=20]. Where
+    /// the template project that `like` names has a lower quota, that is the default instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max: Option<String>,
     /// How long each preview stays after its last commit [default: 3d].
@@ -41,15 +41,15 @@ pub struct PreviewSettings {
     pub secrets: bool,
 }
 
-/// A branch that should get a preview, because its name matches the preview pattern of a source (a
-/// Git repository that the cluster deploys from). A preview is a temporary project that runs the
-/// jobs of one branch.
+/// The status of the preview of one Git branch. A preview is a temporary project that runs the jobs
+/// of one branch. Previews belong to a source, which is a Git repository that the cluster deploys
+/// from. Each branch that matches the source's pattern for previews has a row.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct PreviewRow {
     /// The branch's name.
     pub branch: String,
-    /// The project that runs the branch's preview. It has its own source, which follows the branch,
-    /// and has the same name as the source that created the preview.
+    /// The project that runs the branch's preview. This project has its own source, which follows
+    /// the branch. That source has the same name as the source that created the preview.
     pub project: String,
     /// The ID of the branch's newest commit.
     pub commit: String,

@@ -31,7 +31,7 @@ pub struct ProblemDetails {
     pub oldest_index: Option<u64>,
 }
 
-/// A problem in an input.
+/// One problem in a job file or request body, with its position. It is part of an error response.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FieldProblem {
     /// The line, from 1; 0 if unknown.

@@ -14,8 +14,8 @@ use crate::open_enum::open_enum;
 /// The name that stands for all projects where a name is shared.
 pub const ALL_PROJECTS: &str = "*";
 
-/// A project: a namespace that owns jobs, secrets, variables and volumes, and has its own quota and
-/// members.
+/// A project, as the API returns it. A project is a namespace that owns jobs, secrets, variables
+/// and volumes. It has its own quota, and gives roles to API tokens.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ProjectRow {
     /// The project's name.
@@ -28,7 +28,8 @@ pub struct ProjectRow {
     pub description: String,
     /// The project's labels.
     pub labels: BTreeMap<String, String>,
-    /// The tokens that are members of the project, with their role in it.
+    /// The API tokens that have a role in the project. Each key is the name of a token, and its
+    /// value is the role.
     pub members: BTreeMap<String, String>,
     /// The highest priority that the project's jobs may have.
     pub max_priority: u8,
@@ -41,13 +42,13 @@ pub struct ProjectRow {
     /// Whether the nodes that match the project's constraints (in `nodes`) are reserved for it, so
     /// that jobs of other projects don't run there.
     pub exclusive: bool,
-    /// Whether the project is isolated on its nodes: tasks that are host processes run as a Unix
-    /// user of its own, and its named volumes get a prefix that separates them from other
-    /// projects'.
+    /// Whether the project is isolated from other projects on the same nodes. If so, its tasks
+    /// without an image run as a separate Unix user. Its named volumes also get a prefix, so their
+    /// names can't conflict with those of other projects.
     pub isolate: bool,
-    /// Whether the project has its own namespace of app and job IDs in the APIs that are compatible
-    /// with Marathon and Chronos. If so, its tokens see only that namespace, and not the one that
-    /// other projects share.
+    /// Whether the project has its own namespace for app and job IDs in orch's Marathon-compatible
+    /// and Chronos-compatible APIs. If so, the project's tokens see only the IDs in that namespace.
+    /// Otherwise the project shares one namespace with other projects.
     #[serde(default)]
     pub own_ids: bool,
     /// The project's weight when projects compete for capacity beyond their guaranteed resources. A
@@ -97,8 +98,8 @@ impl From<ProjectState> for ProjectRowState {
     }
 }
 
-/// A project's quota for one resource, and how much of it the project reserves. Amounts are in
-/// cores for CPU, in bytes for sizes, and otherwise counts.
+/// A project's quota for one resource, and how much of that resource the project reserves. Amounts
+/// are in cores for CPU, and in bytes for sizes. Other amounts are counts.
 #[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 pub struct QuotaRow {
     /// The amount that is reserved now.
@@ -119,10 +120,11 @@ pub struct QuotaRow {
     pub max: Option<f64>,
 }
 
-/// A project, with its jobs that have unplaced replicas.
+/// The response with the detailed status of one project. It includes the jobs whose replicas wait
+/// for a node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ProjectStatus {
-    /// The project.
+    /// The project's summary, with the same fields as in the list of projects.
     #[serde(flatten)]
     pub row: ProjectRow,
     /// Jobs with replicas that are not placed, by priority and age.
@@ -133,23 +135,25 @@ pub struct ProjectStatus {
     pub budget: Option<Spending>,
     /// The policies that apply to the project's jobs.
     pub policies: Vec<String>,
-    /// Host names, URL paths, volumes and networks with the projects that own them. First come
-    /// those that this project shares with others or that others share with it, then some of the
-    /// rest that it owns.
+    /// Host names, URL paths, volumes and networks, each with the project that owns it. The list
+    /// begins with the names that are shared by this project or with it. Some of the project's
+    /// other names follow.
     #[serde(default)]
     pub names: Vec<NameRow>,
     /// The number of further host names, paths, volumes and networks that the project owns, but
     /// that are left out of the list `names`.
     #[serde(default)]
     pub more_names: u64,
-    /// What the project's existing jobs may keep although new jobs would be refused it, because
-    /// they already had it when the cluster began to check tokens and to separate projects.
+    /// The exceptions that the project's existing jobs have. An exception lets a job keep a setting
+    /// that would be refused for a new job. The job already had the setting when the cluster began
+    /// to check tokens and to separate projects.
     #[serde(default)]
     pub exceptions: Vec<ExceptionRow>,
 }
 
-/// A name that only one project can own: a host name, a URL path, a volume or a network, or a job
-/// that is shared. Other projects can use the name only if its owner shares it with them.
+/// The ownership of a name, in the status of a project. A name is a host name, a URL path, a
+/// volume, a network, or a shared job. Only one project can own a name. Other projects can use the
+/// name only if its owner shares it with them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NameRow {
     /// The kind of the name.
@@ -165,9 +169,9 @@ pub struct NameRow {
 }
 
 open_enum! {
-    /// The kind of a name that a project can own or share with other projects: a host name
-    /// (`host`), a URL path that is exposed without a host name (`path`), a named volume, a
-    /// network, or a job.
+    /// The kind of a name that a project can own, or share with other projects. `host` is a host
+    /// name. `path` is a URL path that is exposed without a host name. The other kinds are a named
+    /// volume, a network and a job.
     OwnedNameKind {
         Host = "host",
         Path = "path",
@@ -189,8 +193,8 @@ impl From<NameKind> for OwnedNameKind {
     }
 }
 
-/// A request to change which project owns, or may use, a host name, URL path, volume, network or
-/// job.
+/// A request to change which project owns or may use a name. A name is a host name, a URL path, a
+/// volume, a network or a job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NameRequest {
@@ -207,9 +211,10 @@ pub struct NameRequest {
     pub with: Option<String>,
 }
 
-/// Something that an existing job may keep although a new job would be refused it, such as a host
-/// name that another project owns. The job already had it when the cluster began to check tokens
-/// and to separate projects.
+/// An exception for one existing job, in the status of a project. An exception lets a job keep a
+/// setting that would be refused for a new job. The job already had the setting when the cluster
+/// began to check tokens and to separate projects. An example is a host name that another project
+/// owns.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ExceptionRow {
     /// The job's project.
@@ -224,7 +229,7 @@ pub struct ExceptionRow {
     pub permission: String,
 }
 
-/// A job with replicas that are not placed.
+/// A job whose replicas wait for a node, in the status of a project.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct WaitingJob {
     /// The job's name in the project.
@@ -240,18 +245,19 @@ pub struct WaitingJob {
     pub reason: String,
 }
 
-/// Cores, bytes or a count: a number, or a text as in job files, for example `8Gi`.
+/// An amount of a resource, in a request to create or change a project. It is either a number of
+/// cores, bytes or items, or a text as in job files, for example `8Gi`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(untagged)]
 pub enum Amount {
-    /// A number.
+    /// The amount as a number of cores, bytes or items.
     Number(f64),
-    /// A text.
+    /// The amount as a text, written as in job files, for example `8Gi`.
     Text(String),
 }
 
-/// The settings with which to create or change a project. A field that is absent is not changed. In
-/// a field that is a map, a `null` value removes that key.
+/// A request to create a project or to change its settings. A field that is absent is not changed.
+/// In a field that is a map, a `null` value removes that key.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ProjectRequest {
@@ -286,13 +292,13 @@ pub struct ProjectRequest {
     /// Whether the nodes that match the project's constraints (in `nodes`) are reserved for it, so
     /// that jobs of other projects don't run there.
     pub exclusive: Option<bool>,
-    /// Whether the project is isolated on its nodes: tasks that are host processes run as a Unix
-    /// user of its own, and its named volumes get a prefix that separates them from other
-    /// projects'.
+    /// Whether the project is isolated from other projects on the same nodes. If so, its tasks
+    /// without an image run as a separate Unix user. Its named volumes also get a prefix, so their
+    /// names can't conflict with those of other projects.
     pub isolate: Option<bool>,
-    /// Whether the project has its own namespace of app and job IDs in the APIs that are compatible
-    /// with Marathon and Chronos. If so, its tokens see only that namespace, and not the one that
-    /// other projects share.
+    /// Whether the project has its own namespace for app and job IDs in orch's Marathon-compatible
+    /// and Chronos-compatible APIs. If so, the project's tokens see only the IDs in that namespace.
+    /// Otherwise the project shares one namespace with other projects.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub own_ids: Option<bool>,
     /// The project's guaranteed resources: `cpu`, `memory`, `disk`, `gpu`.
@@ -308,7 +314,7 @@ pub struct ProjectRequest {
     pub weight: Option<u32>,
 }
 
-/// The pause of a project.
+/// Parameters for pausing a project. In a paused project, no new replica or workflow run starts.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -317,7 +323,7 @@ pub struct PauseProject {
     pub stop: bool,
 }
 
-/// The deletion of a project.
+/// Parameters for deleting a project.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -326,7 +332,8 @@ pub struct DeleteProject {
     pub cascade: bool,
 }
 
-/// The usage of a project.
+/// Parameters of a request for a project's usage report. The report shows the resources that the
+/// project's jobs reserved and used over a period.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -339,7 +346,8 @@ pub struct ProjectUsageQuery {
     pub csv: bool,
 }
 
-/// What a project has reserved and used.
+/// The response with a project's usage report. The report shows the resources that the project's
+/// jobs reserved and used over a period.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ProjectUsage {
     /// The project.
@@ -359,8 +367,8 @@ pub struct ProjectUsage {
     pub gaps: Vec<String>,
 }
 
-/// The resources that were reserved and used over a period, as amounts multiplied by hours: 2 cores
-/// for 3 hours are 6 core hours.
+/// The resources that were reserved and used over a period, in a usage report. Each amount is
+/// multiplied by hours. For example, 2 cores for 3 hours are 6 core hours.
 #[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 pub struct Hours {
     /// Reserved core hours.
@@ -378,7 +386,7 @@ pub struct Hours {
     pub cost: Option<f64>,
 }
 
-/// Prices per hour.
+/// The hourly prices of CPU, memory and GPUs. Usage reports calculate costs from these prices.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Prices {

@@ -6,8 +6,8 @@ use utoipa::{IntoParams, ToSchema};
 use super::open_enum::open_enum;
 use super::time::Time;
 
-/// The status of a proxy, which is one of the cluster's load balancers. Each proxy reports its
-/// status every few seconds.
+/// The status of a proxy, as the API returns it. Proxies are the cluster's load balancers. Each
+/// proxy reports its status every few seconds.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ProxyRow {
     /// The proxy's name.
@@ -37,7 +37,7 @@ pub struct ProxyRow {
     pub problems: Vec<String>,
 }
 
-/// The proxies of the cluster.
+/// The response that lists the cluster's proxies. Proxies are the cluster's load balancers.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ProxyList {
     /// The proxies that report their status.
@@ -45,13 +45,14 @@ pub struct ProxyList {
     /// The names of the proxies that have stopped reporting without signing off.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost: Vec<String>,
-    /// Warnings, each with its remedy, about jobs that run a proxy from which the answering server
-    /// has received no status report.
+    /// Warnings about proxies that run as jobs, but have sent no status report to the server that
+    /// answers. Each warning includes its remedy.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
 
-/// A port of a proxy.
+/// A port on which a proxy accepts traffic, in the proxy's status. Proxies are the cluster's load
+/// balancers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ProxyPort {
     /// The port.
@@ -64,8 +65,9 @@ pub struct ProxyPort {
     pub problem: Option<String>,
 }
 
-/// A TLS certificate that proxies use for the host names of services. A host name that has no
-/// certificate also gets a row, which says why.
+/// A row in the list of the TLS certificates that proxies use for the host names of services.
+/// Proxies are the cluster's load balancers. A host name without a certificate also gets a row,
+/// which says why it has none.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CertificateRow {
     /// The host names that the certificate covers. The first one also serves as the certificate's
@@ -97,10 +99,10 @@ pub struct CertificateRow {
 }
 
 open_enum! {
-    /// The state of a TLS certificate, or of the request for one from an ACME certificate
-    /// authority. `valid`, `expired`: the certificate exists, and is valid or has expired.
-    /// `waiting`: the request is not finished. `failed`: the request has failed. `skipped`: orch
-    /// requests no certificate for this host name.
+    /// The state of a TLS certificate, or of orch's request for one from an ACME certificate
+    /// authority. `valid`: the certificate exists and is valid. `expired`: the certificate has
+    /// expired. `waiting`: the request is not finished. `failed`: the request has failed.
+    /// `skipped`: orch requests no certificate for this host name.
     CertificateState {
         Valid = "valid",
         Expired = "expired",
@@ -114,7 +116,8 @@ open_enum! {
     }
 }
 
-/// Which failed requests for TLS certificates (ACME orders) to retry.
+/// Parameters for retrying failed orders. An order is orch's request to an ACME certificate
+/// authority for a TLS certificate.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -124,7 +127,8 @@ pub struct RetryOrders {
     pub host: Option<String>,
 }
 
-/// The requests for TLS certificates (ACME orders) that are being retried.
+/// The response to a request to retry failed orders. An order is orch's request to an ACME
+/// certificate authority for a TLS certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RetriedOrders {
     /// The host names for which a certificate is requested again.
