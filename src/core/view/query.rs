@@ -3,7 +3,9 @@
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-/// The consistency of a read.
+/// A parameter that chooses how current a read must be. `linearizable` includes every write that
+/// was acknowledged before the read. `stale` returns the state of the answering server, which may
+/// lag.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ConsistencyChoice {
@@ -14,7 +16,7 @@ pub enum ConsistencyChoice {
     Stale,
 }
 
-/// Parameters of a read in a project.
+/// Parameters of a request that reads from one project.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -25,7 +27,7 @@ pub struct ProjectRead {
     pub consistency: ConsistencyChoice,
 }
 
-/// A read of the cluster.
+/// Parameters of a request that reads the cluster's state.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -34,7 +36,7 @@ pub struct Read {
     pub consistency: ConsistencyChoice,
 }
 
-/// A page of jobs.
+/// Parameters of a request for one page of the list of jobs.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -49,7 +51,7 @@ pub struct ListJobs {
     pub cursor: Option<String>,
 }
 
-/// A page of nodes.
+/// Parameters of a request for one page of a cluster-wide list, such as that of nodes or projects.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -62,7 +64,7 @@ pub struct List {
     pub cursor: Option<String>,
 }
 
-/// Sessions of ZooKeeper's clients.
+/// Parameters of a request to list the sessions of the ZooKeeper clients that orch serves.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -78,7 +80,7 @@ pub struct ListZkSessions {
     pub cursor: Option<String>,
 }
 
-/// Resource usage.
+/// Parameters of a request for the CPU and memory usage of nodes and allocations.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -96,7 +98,7 @@ pub struct UsageQuery {
     pub consistency: ConsistencyChoice,
 }
 
-/// The traffic of services.
+/// Parameters of a request for the rates of requests and errors that proxies measure for services.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -108,7 +110,8 @@ pub struct ReadServices {
     pub at: Option<String>,
 }
 
-/// The map at one point in time.
+/// Parameters of a request for the cluster map. The map shows which replicas ran on which nodes at
+/// one point in time, and which jobs connected to each other.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -120,7 +123,8 @@ pub struct ReadMap {
     pub project: Option<String>,
 }
 
-/// An instant query in PromQL, with Prometheus' parameters.
+/// Parameters of a request that evaluates a PromQL expression at one point in time. They are those
+/// of Prometheus' instant query.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct PromQuery {
@@ -128,13 +132,15 @@ pub struct PromQuery {
     pub query: String,
     /// The point in time: RFC 3339, or seconds since 1970 [default: now].
     pub time: Option<String>,
-    /// A shorter timeout: seconds, or a duration such as 5s [default: 30s].
+    /// A timeout for the query, in seconds or as a duration such as 5s. It can only shorten the
+    /// default [default: 30s].
     pub timeout: Option<String>,
     /// Maximum number of results [default: all].
     pub limit: Option<usize>,
 }
 
-/// A range query in PromQL, with Prometheus' parameters.
+/// Parameters of a request that evaluates a PromQL expression over a range of time. They are those
+/// of Prometheus' range query.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct PromRange {
@@ -146,30 +152,32 @@ pub struct PromRange {
     pub end: String,
     /// The interval between two points in time: seconds, or a duration such as 5m.
     pub step: String,
-    /// A shorter timeout: seconds, or a duration such as 5s [default: 30s].
+    /// A timeout for the query, in seconds or as a duration such as 5s. It can only shorten the
+    /// default [default: 30s].
     pub timeout: Option<String>,
     /// Maximum number of results [default: all].
     pub limit: Option<usize>,
 }
 
-/// Which series are listed, as Prometheus takes it.
+/// Parameters of a request that lists metric series or their labels, as in Prometheus' HTTP API.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct PromSeries {
-    /// Selectors of series, for example `up{orch_job="web"}`; any of them has to match.
+    /// Selectors of series, for example `up{orch_job="web"}`. A series must match at least one.
     #[serde(rename = "match[]")]
     pub matches: Vec<String>,
     /// Only series with samples since this time [default: an hour ago].
     pub start: Option<String>,
     /// Only series with samples until this time [default: now].
     pub end: Option<String>,
-    /// A shorter timeout: seconds, or a duration such as 5s [default: 30s].
+    /// A timeout for the query, in seconds or as a duration such as 5s. It can only shorten the
+    /// default [default: 30s].
     pub timeout: Option<String>,
     /// Maximum number of results [default: all].
     pub limit: Option<usize>,
 }
 
-/// A page of a job's versions.
+/// Parameters of a request for one page of the list of a job's versions.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -182,12 +190,13 @@ pub struct ListVersions {
     pub limit: Option<usize>,
     /// The `next_cursor` of the previous page.
     pub cursor: Option<String>,
-    /// Whether to show passwords and the contents of files; needs `write:job`.
+    /// Whether to show the passwords and file contents in the job's definition. This needs the
+    /// permission `write:job`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub show_passwords: bool,
 }
 
-/// A page of allocations.
+/// Parameters of a request for one page of the list of allocations.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -208,7 +217,7 @@ pub struct ListAllocations {
     pub cursor: Option<String>,
 }
 
-/// A page of deployments.
+/// Parameters of a request for one page of the list of deployments.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -227,7 +236,7 @@ pub struct ListDeployments {
     pub cursor: Option<String>,
 }
 
-/// Parameters of a list of workflows' runs, or of their schedules.
+/// Parameters of a request to list the runs of workflows, or the schedules of workflows.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -246,7 +255,7 @@ pub struct ListRuns {
     pub cursor: Option<String>,
 }
 
-/// A job's endpoints.
+/// Parameters of a request for a job's endpoints. An endpoint is the address of a ready replica.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -261,7 +270,8 @@ pub struct ReadEndpoints {
     pub consistency: ConsistencyChoice,
 }
 
-/// A page of variables.
+/// Parameters of a request for one page of the list of variables. A variable is a configuration
+/// value that the cluster stores under a path.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -285,55 +295,58 @@ pub struct ListVariables {
     pub cursor: Option<String>,
 }
 
-/// Parameters of the submission of a job file.
+/// Parameters of a request that submits a job file, to create or update its jobs.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct Submit {
-    /// Whether to resolve image names again, at their registry, and replace the replicas whose
-    /// image has changed.
+    /// Whether to look up the jobs' image names at their registries again. Replicas whose image has
+    /// changed are then replaced.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub pull: bool,
     /// The version that the job must currently have; 0: the job must not exist. Requires a job file
     /// with one job.
     pub if_version: Option<u64>,
-    /// The project of jobs that name none [default: default].
+    /// The project for jobs whose job file names no project [default: default].
     pub project: Option<String>,
 }
 
-/// Parameters of the plan of a job file.
+/// Parameters of a request for a plan. A plan shows what submitting a job file would change.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct PlanQuery {
-    /// Whether to resolve image names again, at their registry, and replace the replicas whose
-    /// image has changed.
+    /// Whether to look up the jobs' image names at their registries again. Replicas whose image has
+    /// changed are then replaced.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub pull: bool,
-    /// The project of jobs that name none [default: default].
+    /// The project for jobs whose job file names no project [default: default].
     pub project: Option<String>,
     /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
-    /// Whether to show passwords and the contents of files; needs `write:job`.
+    /// Whether the plan shows the passwords and file contents in the jobs' definitions. This needs
+    /// the permission `write:job`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub show_passwords: bool,
 }
 
-/// Parameters for planning a release.
+/// Parameters of a request that shows what a release would change, without changing anything. A
+/// release is a submission of several jobs as one unit.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct PlanReleaseQuery {
-    /// The project of jobs that name none [default: default].
+    /// The project for jobs whose job file names no project [default: default].
     pub project: Option<String>,
     /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
-    /// Whether to show passwords and the contents of files; needs `write:job`.
+    /// Whether the plan shows the passwords and file contents in the jobs' definitions. This needs
+    /// the permission `write:job`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub show_passwords: bool,
 }
 
-/// A write in a project.
+/// Parameters of a request that changes something in one project.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -342,7 +355,7 @@ pub struct ProjectWrite {
     pub project: Option<String>,
 }
 
-/// Parameters for stopping a job.
+/// Parameters of a request to stop a job.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -353,7 +366,7 @@ pub struct StopJob {
     pub purge: bool,
 }
 
-/// A version of a job as a job file.
+/// Parameters of a request to read the definition of one version of a job, as a job file.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -366,7 +379,7 @@ pub struct ReadSpec {
     pub consistency: ConsistencyChoice,
 }
 
-/// Parameters for running a command in a task.
+/// Parameters of a request to run a command in a task, over a WebSocket.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -391,7 +404,8 @@ pub struct Exec {
     pub workdir: Option<String>,
 }
 
-/// The replica whose settings a new container gets.
+/// Parameters of a request to run a command in a new container. They select the job's replica whose
+/// settings the new container gets.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -402,12 +416,13 @@ pub struct ExecReplica {
     pub index: Option<u32>,
 }
 
-/// Parameters for reading files of a task.
+/// Parameters of a request to download files from a task, as a tar stream.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ReadFiles {
-    /// A file or directory; for a process, relative to the task's directory.
+    /// The path of the file or directory to download. If the task is a host process, the path is
+    /// relative to the task's directory.
     pub path: String,
     /// The task [default: the first one].
     pub task: Option<String>,
@@ -415,18 +430,20 @@ pub struct ReadFiles {
     pub look: bool,
 }
 
-/// Parameters for writing files of a task.
+/// Parameters of a request to upload files into a task, as a tar stream.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct WriteFiles {
-    /// The directory to unpack into; for a process, relative to the task's directory.
+    /// The directory into which the tar stream is unpacked. If the task is a host process, the path
+    /// is relative to the task's directory.
     pub path: String,
     /// The task [default: the first one].
     pub task: Option<String>,
 }
 
-/// A connection to a port.
+/// Parameters of a request to connect to a port of an allocation through a WebSocket, like `kubectl
+/// port-forward`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -438,7 +455,8 @@ pub struct Forward {
     pub task: Option<String>,
 }
 
-/// Parameters for writing or deleting a variable.
+/// Parameters of a request to write or delete a variable. A variable is a configuration value that
+/// the cluster stores under a path.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -462,13 +480,14 @@ pub struct WriteVariable {
     /// Whether to lock the variable, so that the projects or jobs that inherit it can't override it
     /// [default: the lock stays as it is].
     pub lock: Option<bool>,
-    /// Whether the response must list, in its field `deployments`, every deployment that brings the
-    /// new value to a job. If so, the status is 503 while those deployments are not known yet.
+    /// Whether the response must list every deployment that brings the new value to a job. If so,
+    /// the HTTP status is 503 while those deployments are not known yet.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub deployments: bool,
 }
 
-/// A read of a variable.
+/// Parameters of a request to read a variable. A variable is a configuration value that the cluster
+/// stores under a path.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -486,7 +505,8 @@ pub struct ReadVariable {
     pub consistency: ConsistencyChoice,
 }
 
-/// Parameters for rolling a variable back to a revision.
+/// Parameters of a request that gives a variable the value of an earlier revision again. Each write
+/// of a variable makes a numbered revision.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -503,34 +523,35 @@ pub struct RollbackVariable {
     /// The number of the revision whose value the variable gets again [default: the revision before
     /// the latest].
     pub to: Option<u64>,
-    /// Whether the response must list, in its field `deployments`, every deployment that brings the
-    /// new value to a job. If so, the status is 503 while those deployments are not known yet.
+    /// Whether the response must list every deployment that brings the new value to a job. If so,
+    /// the HTTP status is 503 while those deployments are not known yet.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub deployments: bool,
 }
 
-/// A snapshot to save.
+/// Parameters of a request to download a snapshot. A snapshot is a file with the cluster's state.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct SaveSnapshot {
-    /// Only this project.
+    /// The only project to include in the snapshot. If absent, the snapshot has the whole cluster.
     pub project: Option<String>,
     /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
-/// A snapshot to restore.
+/// Parameters of a request to restore the cluster's state from an uploaded snapshot file.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct RestoreSnapshot {
     /// The only project to restore from the snapshot; others stay as they are.
     pub project: Option<String>,
-    /// Whether to restore the snapshot even if its keyring, the set of keys that encrypt secrets,
-    /// is lost. Everything that was encrypted with those keys stays unreadable.
+    /// Whether to restore the snapshot even if the keys that encrypted its secrets are lost.
+    /// Everything that was encrypted with those keys stays unreadable.
     pub without_keyring: bool,
-    /// Whether to leave ZooKeeper's tree, its sessions and migrations as they are.
+    /// Whether to leave the cluster's ZooKeeper data out of the restore. Its znodes, sessions and
+    /// migrations then stay as they are.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub keep_zk: bool,
     /// Whether to also reset the topics (message queues) that exist now, with their messages and
@@ -544,7 +565,8 @@ pub struct RestoreSnapshot {
     pub rehearsal: bool,
 }
 
-/// Parameters of a list or stream of events.
+/// Parameters of a request to list or stream the cluster's events, such as changes of jobs and
+/// nodes.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -561,7 +583,7 @@ pub struct EventsQuery {
     pub node: Option<String>,
     /// Only events that contain all these words; upper and lower case are not distinguished.
     pub find: Option<String>,
-    /// Only failures.
+    /// Whether to return only events that report a failure.
     pub failures: bool,
     /// Only events whose field `kind` has one of these comma-separated values.
     pub kind: Option<String>,
@@ -581,7 +603,7 @@ pub struct EventsQuery {
     pub consistency: ConsistencyChoice,
 }
 
-/// Headers of a write.
+/// The HTTP headers of a request that changes the cluster's state.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Header)]
 pub struct WriteHeaders {
@@ -591,20 +613,22 @@ pub struct WriteHeaders {
     pub idempotency_key: Option<String>,
 }
 
-/// Parameters for reading a znode.
+/// Parameters of a request to read a znode. A znode is a node in the ZooKeeper tree that orch
+/// serves.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ReadZkNode {
     /// The path of the znode [default: /].
     pub path: Option<String>,
-    /// Whether to return only the raw data.
+    /// Whether to return only the bytes of the znode's data, without its metadata.
     pub raw: bool,
     /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
-/// Parameters for writing a znode.
+/// Parameters of a request to write a znode's data. A znode is a node in the ZooKeeper tree that
+/// orch serves.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -617,18 +641,19 @@ pub struct WriteZkNode {
     pub create: bool,
 }
 
-/// Parameters for removing a server.
+/// Parameters of a request to remove a server from the cluster.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct RemoveServer {
-    /// Whether to remove the server without first copying the container images that were pushed to
-    /// it to other servers. Images that only this server has are then lost.
+    /// Whether to remove the server without first copying its container images to other servers.
+    /// Pushed images that only this server has are then lost.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
 }
 
-/// Parameters for deleting znodes.
+/// Parameters of a request to delete a znode. A znode is a node in the ZooKeeper tree that orch
+/// serves.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -641,7 +666,8 @@ pub struct RemoveZkNode {
     pub recursive: bool,
 }
 
-/// A page of a znode's children.
+/// Parameters of a request for one page of the list of a znode's children. A znode is a node in the
+/// ZooKeeper tree that orch serves.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -656,7 +682,8 @@ pub struct ListZkChildren {
     pub cursor: Option<String>,
 }
 
-/// The upper levels of the znode tree.
+/// Parameters of a request to list a znode and the znodes below it, down to a given depth. A znode
+/// is a node in the ZooKeeper tree that orch serves.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -671,7 +698,8 @@ pub struct ReadZkTree {
     pub consistency: ConsistencyChoice,
 }
 
-/// A dump of znodes.
+/// Parameters of a request to download a znode with all znodes below it. A znode is a node in the
+/// ZooKeeper tree that orch serves.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -682,7 +710,8 @@ pub struct DumpZk {
     pub consistency: ConsistencyChoice,
 }
 
-/// Changes of znodes.
+/// Parameters of a request to watch znodes and stream their changes. A znode is a node in the
+/// ZooKeeper tree that orch serves.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -696,7 +725,8 @@ pub struct WatchZk {
     pub since: Option<u64>,
 }
 
-/// Rows for an import.
+/// Parameters of a request that uploads ZooKeeper data to an import. An import copies znodes and
+/// sessions from ZooKeeper to orch. The body has them as rows, grouped in numbered chunks.
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ZkRowsQuery {
@@ -708,7 +738,8 @@ pub struct ZkRowsQuery {
     pub from: u64,
 }
 
-/// Transactions for an import.
+/// Parameters of a request that uploads ZooKeeper transactions to an import. An import copies a
+/// znode tree from ZooKeeper to orch, and applies these transactions to its copy.
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ZkTransactionsQuery {

@@ -3,7 +3,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// A request to move replicas, to improve packing and spread.
+/// A request to rebalance the cluster. Rebalancing moves replicas to other nodes, to improve how
+/// they are packed and spread.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RebalanceRequest {
@@ -15,7 +16,8 @@ pub struct RebalanceRequest {
     pub max_moves: Option<u32>,
 }
 
-/// The moves of a rebalancing.
+/// The response to a request to rebalance the cluster. It lists the replicas that move to other
+/// nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RebalanceReply {
     /// Whether the moves were only computed.
@@ -24,8 +26,8 @@ pub struct RebalanceReply {
     pub moves: Vec<MoveRow>,
 }
 
-/// The move of a replica to another node. The replica's old allocation stops only after its
-/// replacement is ready.
+/// One entry in the response to a rebalancing request: the move of a replica to another node. The
+/// replica's old allocation stops only after its replacement is ready.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MoveRow {
     /// The owning project.

@@ -33,8 +33,8 @@ pub struct ReleaseRequest {
     /// to their earlier definitions.
     #[serde(default)]
     pub atomic: bool,
-    /// Whether to resolve image names again, at their registry, and replace the replicas whose
-    /// image has changed.
+    /// Whether to look up the jobs' image names at their registries again. Replicas whose image has
+    /// changed are then replaced.
     #[serde(default)]
     pub pull: bool,
     /// Pins images that were pushed to the cluster: a map from image name to a map from platform to
@@ -65,8 +65,9 @@ pub struct ReleaseFile {
     pub variables: Option<String>,
 }
 
-/// The release that tracks the submitted jobs. A release is a numbered record of jobs that were
-/// submitted together, by which they can be followed and undone as one unit.
+/// The part of the response to a job submission that names its release. A release is a numbered
+/// record of jobs that were submitted together. Through it, the jobs can be followed and undone as
+/// one unit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SubmittedRelease {
     /// The owning project.
@@ -78,7 +79,8 @@ pub struct SubmittedRelease {
     pub created: bool,
 }
 
-/// What would change if the jobs of a request were submitted together, as one release.
+/// The response to a request to plan a release. It shows what would change if the request's jobs
+/// were submitted together. Nothing is changed.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ReleasePlan {
     /// The plans of the jobs, in the order of the files.
@@ -87,23 +89,24 @@ pub struct ReleasePlan {
     pub removals: Vec<PlannedRemoval>,
 }
 
-/// A job that would be stopped by a release, which is a submission of several jobs as one unit.
+/// A job that a release would stop, in the response to a request to plan the release. A release is
+/// a submission of several jobs as one unit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PlannedRemoval {
     /// The owning project.
     pub project: String,
     /// The job's name in its project.
     pub job: String,
-    /// Whether this job would be stopped before the jobs that the release deploys are up, instead
-    /// of afterwards.
+    /// Whether this job would be stopped early. Normally it is stopped only after the release's
+    /// other jobs are up.
     pub early: bool,
     /// When it would stop, and why, for example `would stop when the other jobs are up`.
     pub message: String,
 }
 
-/// A release, with the current state of its jobs. A release is a numbered record of jobs that were
-/// submitted together. Undoing it returns the jobs to their earlier definitions, and is itself
-/// recorded as a new release.
+/// A response that describes a release, with the current state of its jobs. A release is a numbered
+/// record of jobs that were submitted together. Undoing a release returns the jobs to their earlier
+/// definitions. The undo is itself recorded as a new release.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ReleaseRow {
     /// The owning project.
@@ -136,8 +139,9 @@ pub struct ReleaseRow {
     /// keeps that release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undo_state: Option<ReleaseState>,
-    /// Why this release was not undone automatically, although `atomic` is set and it has failed.
-    /// If this release is itself an undo: why a job could not return to its earlier definition.
+    /// Why an undo did not take place. For a failed release with `atomic` set, this says why the
+    /// release was not undone automatically. For a release that is itself an undo, this says why a
+    /// job could not return to its earlier definition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undo_refusal: Option<String>,
     /// The jobs that the release has changed, and the jobs that were submitted unchanged but were
@@ -151,9 +155,10 @@ pub struct ReleaseRow {
 }
 
 open_enum! {
-    /// The state of a release, which is a submission of several jobs as one unit. It is `blocked`
-    /// while a job has failed or waits for an operator; a retry can still make it succeed. It is
-    /// `superseded` if one of its jobs got another definition before the release ended.
+    /// The state of a release, in a response. A release is a submission of several jobs as one
+    /// unit. The release is `blocked` while a job has failed or waits for an operator; a retry can
+    /// still make it succeed. The release is `superseded` if one of its jobs got another definition
+    /// before the release ended.
     ReleaseState {
         Deploying = "deploying",
         Blocked = "blocked",
@@ -163,8 +168,8 @@ open_enum! {
     }
 }
 
-/// One job of a release. A release is a submission of several jobs as one unit; undoing it returns
-/// the jobs to their earlier definitions.
+/// One job of a release, in a response. A release is a submission of several jobs as one unit.
+/// Undoing the release returns the jobs to their earlier definitions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ReleaseJobRow {
     /// The job's name in the release's project.
@@ -172,21 +177,21 @@ pub struct ReleaseJobRow {
     /// The job's type; absent if it was deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub r#type: Option<String>,
-    /// The job's version before the release, to which undoing the release returns the job; absent
-    /// if the job was new or stopped.
+    /// The job's last version before the release that was healthy or had completed. Undoing the
+    /// release returns the job to this version. Absent if the job was new or stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<u64>,
-    /// The job's version as a result of the release. If several versions have the definition that
-    /// the release submitted, this is the first of them.
+    /// The version of the job that the release deploys. If the release left the job unchanged or
+    /// returned it to an earlier definition, this is the older version with which that definition
+    /// was submitted.
     pub after: u64,
     /// The job's current version; absent if it was deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
     /// How far the job has got with deploying the definition that the release submitted.
     pub state: ReleaseJobState,
-    /// Whether an undo has postponed returning this job to its earlier definition, because the job
-    /// keeps its load balancer routes until another job is up. `version` is then still the version
-    /// that is being undone.
+    /// Whether undoing is postponed for this job. The job has to keep its load balancer routes
+    /// until another job is up. Until then, the job keeps the version that is being undone.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deferred: bool,
     /// The number of healthy replicas that run the definition that the release submitted.
@@ -201,10 +206,10 @@ pub struct ReleaseJobRow {
 }
 
 open_enum! {
-    /// How far a job has got with the definition that a release (a submission of several jobs) gave
-    /// it. `up` means that the definition is deployed, or for a batch job that it has completed. A
-    /// job is `reverted` if it has automatically returned to an earlier version, and `redefined` if
-    /// a caller or an undo of the release has given it another definition.
+    /// The progress of one job of a release, in a response. A release is a submission of several
+    /// jobs as one unit. `up`: the submitted definition is deployed, or a batch job has completed.
+    /// `reverted`: the job has automatically returned to an earlier version. `redefined`: a caller
+    /// or an undo of the release has given the job another definition.
     ReleaseJobState {
         Up = "up",
         Deploying = "deploying",
@@ -215,7 +220,8 @@ open_enum! {
     }
 }
 
-/// A job that is stopped as part of a release, which is a submission of several jobs as one unit.
+/// A job that a release was asked to stop, in a response. A release is a submission of several jobs
+/// as one unit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RemovalRow {
     /// The job's name in the release's project.
@@ -234,9 +240,9 @@ pub struct RemovalRow {
 }
 
 open_enum! {
-    /// Whether a release (a submission of several jobs) has stopped a job that it was asked to
-    /// stop. The state is `left_undone` if the release has ended and the job still runs. It is
-    /// `cancelled` if the job was submitted again or stopped by other means, or if the release was
+    /// Whether a release has stopped a job that it was asked to stop. A release is a submission of
+    /// several jobs as one unit. `left_undone`: the release has ended, and the job still runs.
+    /// `cancelled`: the job was submitted again or stopped by other means, or the release was
     /// undone.
     RemovalState {
         Pending = "pending",
@@ -246,8 +252,9 @@ open_enum! {
     }
 }
 
-/// A request to undo a release (a submission of several jobs): the jobs that it changed or stopped
-/// return to their earlier definitions, and the jobs that it added are stopped.
+/// A request to undo a release. A release is a submission of several jobs as one unit. The jobs
+/// that the release changed or stopped return to their earlier definitions. The jobs that it added
+/// are stopped.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct UndoRequest {
@@ -257,7 +264,8 @@ pub struct UndoRequest {
     pub dry_run: bool,
 }
 
-/// What undoing a release (a submission of several jobs) has changed, or would change in a dry run.
+/// The response to a request to undo a release. A release is a submission of several jobs as one
+/// unit. The response lists what the undo has changed, or would change in a dry run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct UndoReply {
     /// The owning project.
@@ -280,8 +288,8 @@ pub struct UndoReply {
     pub note: String,
 }
 
-/// A job that returns to an earlier version because a release (a submission of several jobs) is
-/// undone.
+/// A job that returns to an earlier version, in the response to a request to undo a release. A
+/// release is a submission of several jobs as one unit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct UndoReturn {
     /// The job's name in the release's project.

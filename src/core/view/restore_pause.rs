@@ -5,9 +5,9 @@ use utoipa::ToSchema;
 
 use super::open_enum::open_enum;
 
-/// The work that is paused because a snapshot of the cluster's state was restored. A restore pauses
-/// work that affects outside systems, such as notifications and backups, since another cluster may
-/// still do it. `POST /v1/snapshot/resume` resumes the work.
+/// A response that lists the work that is paused because a snapshot of the cluster's state was
+/// restored. Restoring pauses work that affects outside systems, such as notifications and backups,
+/// since another cluster may still do that work. `POST /v1/snapshot/resume` resumes the work.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RestorePauseStatus {
     /// Whether the snapshot was restored as a drill, with the parameter `rehearsal`. Alert
@@ -27,8 +27,8 @@ impl RestorePauseStatus {
     }
 }
 
-/// One kind of work, such as backups, that is paused because a snapshot of the cluster's state was
-/// restored, with the names of the affected objects.
+/// One kind of paused work, such as backups, in a response. Restoring a snapshot of the cluster's
+/// state pauses work that affects outside systems.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PausedWork {
     pub kind: PausedWorkKind,

@@ -9,7 +9,8 @@ use super::access::TokenCreated;
 use super::time::Time;
 use crate::model::issuer::{AuthMethod, Issuer};
 
-/// A role.
+/// A response that describes a role. A role is a named set of permissions. A binding grants the
+/// role to users, groups, tokens or others.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RoleRow {
     /// The role's name.
@@ -23,7 +24,8 @@ pub struct RoleRow {
     pub bindings: Vec<BindingRow>,
 }
 
-/// A request to create or replace a custom role.
+/// A request to create or replace a custom role. A role is a named set of permissions for access
+/// control.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RoleRequest {
@@ -31,7 +33,8 @@ pub struct RoleRequest {
     pub rules: Vec<String>,
 }
 
-/// A role binding: it grants a role to one holder, in one project or in the whole cluster.
+/// A role binding, in a response. A binding grants the permissions of a role to one holder, in one
+/// project or in the whole cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct BindingRow {
@@ -43,8 +46,9 @@ pub struct BindingRow {
     pub project: Option<String>,
 }
 
-/// The settings of an issuer, which is an external identity provider that the cluster trusts. Set
-/// `url` for OpenID Connect, or `client_ca` for client certificates.
+/// The settings of an issuer, in a request or a response. An issuer is an external identity
+/// provider that the cluster trusts. Set `url` for OpenID Connect, or `client_ca` for client
+/// certificates.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct IssuerSettings {
@@ -64,8 +68,8 @@ pub struct IssuerSettings {
     /// The scopes that a login asks for beside `openid` [default: email, profile].
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub scopes: Vec<String>,
-    /// The value that the claim `aud` must have in a JWT of this issuer that a program sends to the
-    /// API. If absent, such JWTs are not accepted.
+    /// The required value of the claim `aud` in JWTs that programs send directly to the API. If
+    /// absent, the API does not accept such JWTs of this issuer.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub audience: Option<String>,
     /// The claim with the user's name [default: sub].
@@ -74,7 +78,8 @@ pub struct IssuerSettings {
     /// The claim with the user's groups [default: groups].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub groups_claim: Option<String>,
-    /// The separator of groups in a string claim [default: the string is one group].
+    /// The separator between group names, if the claim with the user's groups is a single string
+    /// [default: the string is one group].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub groups_separator: Option<String>,
     /// Claims that each of the issuer's tokens must have: a map from the claim's name to a pattern
@@ -89,8 +94,8 @@ pub struct IssuerSettings {
     pub client_ca: Option<String>,
 }
 
-/// An issuer: an external identity provider that the cluster trusts, either by OpenID Connect or as
-/// a CA of client certificates.
+/// A response that describes an issuer. An issuer is an external identity provider that the cluster
+/// trusts. An issuer is either an OpenID Connect provider or a CA of client certificates.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct IssuerRow {
     /// The issuer's name, which role bindings use as ISSUER in `user:ISSUER/NAME` and
@@ -104,7 +109,8 @@ pub struct IssuerRow {
     pub changed_by: String,
 }
 
-/// The issuers (OpenID Connect providers) that users can log in with.
+/// A response that lists the issuers with which users can log in. These issuers are external OpenID
+/// Connect providers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LoginChoices {
     /// The names of the issuers.
@@ -114,7 +120,7 @@ pub struct LoginChoices {
     pub device_flow: bool,
 }
 
-/// A request to begin a login.
+/// A request to begin a user's login in a browser, through an OpenID Connect provider.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LoginRequest {
@@ -124,7 +130,8 @@ pub struct LoginRequest {
     pub redirect_uri: String,
 }
 
-/// A login that has begun.
+/// The response to a request to begin a login through an OpenID Connect provider. The user
+/// continues in a browser.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LoginBegun {
     /// The URL of the identity provider's login page, which the user opens in a browser.
@@ -133,11 +140,12 @@ pub struct LoginBegun {
     pub ticket: String,
 }
 
-/// A request to finish a login.
+/// A request to finish a login through an OpenID Connect provider. The client sends it after the
+/// provider has redirected the user's browser back.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LoginAnswer {
-    /// The issuer, as in the request that began the login.
+    /// The name of the OpenID Connect provider, as in the request that began the login.
     pub issuer: String,
     /// The redirect URL, as in the request that began the login.
     pub redirect_uri: String,
@@ -148,7 +156,8 @@ pub struct LoginAnswer {
     pub answer: String,
 }
 
-/// A login that has succeeded.
+/// The response to a successful login through an OpenID Connect provider. It has the user's new API
+/// token.
 #[derive(Clone, Serialize, Deserialize, ToSchema)]
 pub struct LoginFinished {
     /// The login's token.
@@ -159,7 +168,8 @@ pub struct LoginFinished {
     pub warning: Option<String>,
 }
 
-/// A request to begin a login by the device flow (RFC 8628).
+/// A request to begin a login by the OAuth device flow (RFC 8628). The user confirms such a login
+/// with a browser on any machine.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DeviceRequest {
@@ -167,14 +177,16 @@ pub struct DeviceRequest {
     pub issuer: String,
 }
 
-/// A login that the user has to confirm with a browser on any machine.
+/// The response to a request to begin a login by the OAuth device flow. The user has to confirm the
+/// login with a browser on any machine. Meanwhile the client polls for the result.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeviceBegun {
     /// The URL of the identity provider's page on which the user enters `user_code`.
     pub url: String,
     /// The code that the user enters on the issuer's page.
     pub user_code: String,
-    /// The issuer's page with the code filled in, if the issuer has one.
+    /// The URL of the identity provider's page with the user's code already filled in, if the
+    /// provider offers such a URL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub url_with_code: Option<String>,
     /// A secret with which the client polls.
@@ -185,20 +197,22 @@ pub struct DeviceBegun {
     pub expires_in: u64,
 }
 
-/// A poll for whether a login by the device flow is confirmed.
+/// A request that asks whether the user has confirmed a login by the OAuth device flow. The client
+/// repeats the request until the login ends.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DevicePoll {
-    /// The issuer, as in the request that began the login.
+    /// The name of the OpenID Connect provider, as in the request that began the login.
     pub issuer: String,
     /// The ticket that was returned when the login began.
     pub ticket: String,
 }
 
-/// A login by the device flow that is not confirmed yet.
+/// The response to a client that polls for a login by the OAuth device flow, if the user has not
+/// confirmed the login yet.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DevicePending {
-    /// Whether the client has to add 5 seconds to its interval.
+    /// Whether the client has to wait 5 seconds longer between polls from now on.
     pub slow_down: bool,
     /// The minimum number of seconds between polls from now on, if the identity provider names one.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// A route: a port of a job that is exposed through proxies, which are orch's load balancers.
+/// A route, in a response. A route exposes a port of a job through proxies, which are orch's load
+/// balancers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RouteRow {
     /// The job's project.
@@ -20,8 +21,8 @@ pub struct RouteRow {
     /// Where clients reach the route on the proxies. Each entry is a host name with a path, or a
     /// port of the proxies, written like `port 10000`.
     pub places: Vec<String>,
-    /// A map from each entry of `places` that has a host name to its URL. An entry is present only
-    /// while a proxy serves it.
+    /// The route's URLs. Each key is a host name with a path, as in the field `places`. A URL is
+    /// listed only while a proxy serves it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub urls: BTreeMap<String, String>,
     /// The names of the groups of proxies that serve the route. Proxies that belong to no group

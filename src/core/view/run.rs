@@ -15,7 +15,8 @@ use crate::model::run::StepStatus;
 use crate::model::workflow::{GateCondition, ValueKind};
 use crate::open_enum::open_enum;
 
-/// A run, which is one numbered execution of a workflow, as it appears in a list.
+/// A run of a workflow, in a response that lists runs. A run is one numbered execution of a
+/// workflow.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RunRow {
     /// The owning project.
@@ -34,11 +35,11 @@ pub struct RunRow {
     pub paused: bool,
     /// The reason why the run is in its state, or what it waits for; may be empty.
     pub message: String,
-    /// A stable code for `message`, if it has one.
+    /// A stable, machine-readable code for the reason in the field `message`, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
-    /// A shorter form of `message`, for the case that `message` ends by suggesting a command with
-    /// which to continue the run: the same text without that command.
+    /// The text of the field `message`, without the command that it suggests for continuing the
+    /// run. Present only if `message` ends with such a command.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
     /// What started the run: `hand` (a manual request), `schedule`, `webhook`, `run` (another run),
@@ -65,7 +66,8 @@ pub struct RunRow {
 }
 
 open_enum! {
-    /// The state of a run.
+    /// The state of a run of a workflow, in a response. A run is one numbered execution of a
+    /// workflow.
     RunState {
         Queued = "queued",
         Running = "running",
@@ -87,7 +89,8 @@ impl From<ModelRunStatus> for RunState {
     }
 }
 
-/// A run, which is one numbered execution of a workflow, with its steps.
+/// A response that describes a run of a workflow, with its steps. A run is one numbered execution
+/// of a workflow.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct RunStatus {
     /// The run's row in the list of runs.
@@ -105,13 +108,14 @@ pub struct RunStatus {
     /// The amounts that the run and its steps have spent, with their budgets.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub spending: Vec<Spending>,
-    /// The hash of the latest entry in the run's ledger, the hash-chained log of what has happened
-    /// in the run.
+    /// The hash of the latest entry in the run's ledger. The ledger is a hash-chained log of what
+    /// has happened in the run.
     pub ledger: String,
 }
 
-/// A step in a run of a workflow. A step with a `matrix` executes once for each combination of the
-/// matrix's values, and each such execution is called a cell. A step without a matrix has one cell.
+/// A step in a run of a workflow, in a response. A step with a `matrix` executes once for each
+/// combination of the matrix's values. Each such execution is called a cell. A step without a
+/// matrix has one cell.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct StepRow {
     /// The step's name.
@@ -122,11 +126,11 @@ pub struct StepRow {
     pub state: StepRowState,
     /// The reason why the step is in its state, or what it waits for; may be empty.
     pub message: String,
-    /// A stable code for `message`, if it has one.
+    /// A stable, machine-readable code for the reason in the field `message`, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
-    /// A shorter form of `message`, for the case that `message` ends by suggesting a command with
-    /// which to continue the run: the same text without that command.
+    /// The text of the field `message`, without the command that it suggests for continuing the
+    /// run. Present only if `message` ends with such a command.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
     /// The command that lets the step continue, if `message` suggests one.
@@ -187,8 +191,10 @@ impl From<&GateCondition> for StepKind {
 }
 
 open_enum! {
-    /// The state of a step in a run of a workflow, or of one cell: the step's execution for one
-    /// combination of the values in its `matrix`.
+    /// The state of a step in a run of a workflow, or of one cell of the step. A cell is the step's
+    /// execution for one combination of the values in its `matrix`. `pending`: earlier steps have
+    /// not ended. `queued`: the step waits for a node, or for others of its group. `waiting`: the
+    /// step waits for an answer, a condition or a time.
     StepRowState {
         Pending = "pending",
         Queued = "queued",
@@ -218,8 +224,9 @@ impl From<StepStatus> for StepRowState {
     }
 }
 
-/// A cell: one execution of a workflow's step. A step with a `matrix` has a cell for each
-/// combination of the matrix's values; any other step has one cell.
+/// One execution of a workflow's step, in a response. Such an execution is called a cell. A step
+/// with a `matrix` has a cell for each combination of the matrix's values. Any other step has one
+/// cell.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct CellRow {
     /// The cell's number, from 0.
@@ -232,14 +239,14 @@ pub struct CellRow {
     pub state: StepRowState,
     /// The reason why the cell is in its state, or what it waits for; may be empty.
     pub message: String,
-    /// A stable code for `message`, if it has one.
+    /// A stable, machine-readable code for the reason in the field `message`, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
-    /// A shorter form of `message`, for the case that `message` ends by suggesting a command with
-    /// which to continue the run: the same text without that command.
+    /// The text of the field `message`, without the command that it suggests for continuing the
+    /// run. Present only if `message` ends with such a command.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
-    /// The question that the cell's running task has asked, and for whose answer it waits.
+    /// The question that the cell's running task has asked. The task waits for the answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub question: Option<QuestionRow>,
     /// The number of the cell's last attempt; 0 before the first.
@@ -263,8 +270,8 @@ pub struct CellRow {
     pub outputs: BTreeMap<String, Value>,
 }
 
-/// The ledger of a workflow's run: a hash-chained log of what has happened in the run, and who
-/// caused it.
+/// A response with the ledger of a workflow's run. The ledger is a hash-chained log of what has
+/// happened in the run, and who caused it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Ledger {
     /// The entries, oldest first.
@@ -275,8 +282,8 @@ pub struct Ledger {
     pub server: String,
 }
 
-/// An entry in the ledger of a workflow's run, which is the hash-chained log of what has happened
-/// in the run.
+/// An entry in the ledger of a workflow's run, in a response. The ledger is a hash-chained log of
+/// what has happened in the run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LedgerRow {
     /// The time of the entry.
@@ -293,14 +300,14 @@ pub struct LedgerRow {
     /// Details; may be empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub text: String,
-    /// A stable code for `text`, if it has one.
+    /// A stable, machine-readable code for the details in the field `text`, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
     /// The SHA-256 digest of the previous entry's hash and of this entry.
     pub hash: String,
 }
 
-/// A request to start a run.
+/// A request to start a run of a workflow. A run is one numbered execution of a workflow.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StartRun {
@@ -316,7 +323,8 @@ pub struct StartRun {
     pub inputs: BTreeMap<String, Value>,
 }
 
-/// A request to answer a gate: a step in a workflow's run that waits for an approval or a signal.
+/// A request to approve, reject or answer a waiting step in a run of a workflow. Such a step waits
+/// for an approval, a signal or the answer to a question.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AnswerRequest {
@@ -330,7 +338,8 @@ pub struct AnswerRequest {
     pub answers: BTreeMap<String, Value>,
 }
 
-/// A question that a running step of a workflow has asked, and that is not answered yet.
+/// An open question, in a response. A running step of a workflow has asked the question, and waits
+/// for the answer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct QuestionRow {
     /// The value to send as `step` in the request that answers the question. For a step with a
@@ -351,7 +360,8 @@ pub struct QuestionRow {
 }
 
 open_enum! {
-    /// The type of the value that answers a question.
+    /// The type of value that is expected as the answer to a question. A running step of a workflow
+    /// can ask such a question.
     AnswerType {
         String = "string",
         Number = "number",
@@ -371,7 +381,8 @@ impl From<ValueKind> for AnswerType {
     }
 }
 
-/// A request to pause, resume or cancel runs.
+/// A request to pause, resume or cancel runs of workflows. A run is one numbered execution of a
+/// workflow.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ControlRuns {
@@ -383,14 +394,14 @@ pub struct ControlRuns {
     /// Only the run with this number, of the workflow that `job` names.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<u32>,
-    /// Whether to cancel without cleanup: the steps that would clean up after a cancellation are
-    /// not started, and are stopped if they already run. Only with the action `cancel`.
+    /// Whether to cancel without cleanup. The workflow's cleanup steps are then not started, and
+    /// those that already run are stopped. Only with the action `cancel`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub now: bool,
 }
 
-/// The reply to a webhook call that started no run, because the workflow has `overlap: skip` and an
-/// earlier run is still active.
+/// The response to an incoming webhook request that started no run of its workflow. The workflow
+/// has `overlap: skip`, and an earlier run is still active.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RunSkipped {
     /// The run's state; always `skipped`.
@@ -400,20 +411,22 @@ pub struct RunSkipped {
 }
 
 open_enum! {
-    /// The state of a run that was not started.
+    /// The state in the response to a webhook request that started no run of its workflow. It is
+    /// always `skipped`.
     RunSkippedState {
         Skipped = "skipped",
     }
 }
 
-/// How many runs were changed.
+/// The response to a request that changes runs of workflows, for example by pausing or cancelling
+/// them. It counts the changed runs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RunsChanged {
     /// The number of changed runs.
     pub changed: u32,
 }
 
-/// A request to run steps again.
+/// A request to retry a run of a workflow, by executing some of its steps again.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RetryRequest {
@@ -423,7 +436,8 @@ pub struct RetryRequest {
     pub from: Option<String>,
 }
 
-/// The secret with which programs start runs of a workflow. It is never shown again.
+/// The response to a request to create a webhook for a workflow. Programs use the webhook's secret
+/// to start runs of the workflow. The secret is never shown again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HookCreated {
     /// The path to which programs send a POST request.
@@ -432,7 +446,8 @@ pub struct HookCreated {
     pub secret: String,
 }
 
-/// A schedule of a workflow.
+/// A schedule of a workflow, in a response. A schedule starts runs of the workflow at set times,
+/// like cron.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ScheduleRow {
     /// The owning project.
@@ -446,7 +461,8 @@ pub struct ScheduleRow {
     pub next: Option<Time>,
     /// Whether the schedule is paused, so that it starts no runs.
     pub paused: bool,
-    /// The workflow's current or last backfill, which starts runs for scheduled times in the past.
+    /// The workflow's current or last backfill. A backfill starts runs for scheduled times in the
+    /// past.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backfill: Option<BackfillStatus>,
     /// The last run of the workflow.

@@ -13,7 +13,8 @@ pub struct SalvagedSnapshot {
     pub report: SalvageReport,
 }
 
-/// How complete the cluster state is that could be read from a stopped server's data directory.
+/// A report on the cluster state that was read from a stopped server's data directory. The report
+/// says how complete that state is.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct SalvageReport {
     /// Which entries of the server's Raft log are lost.
@@ -27,7 +28,8 @@ pub struct SalvageReport {
     pub damage: Vec<String>,
 }
 
-/// Which entries of a server's Raft log can no longer be read from its data directory.
+/// Which entries of a stopped server's Raft log are lost. They can no longer be read from the
+/// server's data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum MissingWrites {
@@ -35,10 +37,10 @@ pub enum MissingWrites {
     Nothing,
     /// Entries are lost, or the end of the log can't be verified.
     Entries {
-        /// The first index that is not included.
+        /// The index of the first log entry that is missing from the state that was read.
         from: u64,
-        /// The number of lost log entries; null if the number is unknown, in which case it is
-        /// possible that no entry is lost.
+        /// The number of lost log entries. Null if the number is unknown. An unknown number may
+        /// also be zero.
         count: Option<u64>,
     },
     /// No state can be read.
@@ -55,17 +57,19 @@ pub struct RecoveryReport {
     pub last_index: u64,
     /// The time of the last included log entry. Writes after this time are lost by the recovery.
     pub last_at: Time,
-    /// How complete the cluster state is that could be read from the server's data directory.
+    /// A report on the cluster state that was read from the server's data directory. The report
+    /// says how complete that state is.
     #[serde(flatten)]
     pub contents: SalvageReport,
     /// The result of the recovery; null if the data directory was only checked, and not changed.
     pub recovered: Option<CompletedRecovery>,
 }
 
-/// The result of a recovery.
+/// The result of `orch server recover`, which recovers a cluster from the data directory of one
+/// stopped server.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct CompletedRecovery {
-    /// The number that the recovered cluster continues from, both as its Raft log index and as its
+    /// The Raft log index from which the recovered cluster continues. The same number is its Raft
     /// term.
     pub number: u64,
     /// The directory with the old log and snapshots.

@@ -7,7 +7,7 @@ use super::query::ConsistencyChoice;
 use super::time::Time;
 use super::value_change::ValueDeployments;
 
-/// A version of a secret.
+/// One version of a secret, in a response. The secret's value is not included.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SecretRow {
     /// The secret's project.
@@ -30,7 +30,7 @@ pub struct SecretRow {
     pub jobs: Vec<String>,
 }
 
-/// The result of writing a secret.
+/// The response to a request to write a secret's value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SecretWritten {
     /// The version of the secret that has the written value.
@@ -47,7 +47,7 @@ pub struct SecretWritten {
     pub deployments: ValueDeployments,
 }
 
-/// The result of replacing the key with which the cluster encrypts secrets.
+/// The response to a request to rotate the key with which the cluster encrypts secrets.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Rekeyed {
     /// The ID of the new key.
@@ -58,7 +58,7 @@ pub struct Rekeyed {
     pub lost: Vec<String>,
 }
 
-/// Parameters of a list of secrets.
+/// Parameters of a request for one page of the list of secrets.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -73,7 +73,7 @@ pub struct ListSecrets {
     pub consistency: ConsistencyChoice,
 }
 
-/// Parameters of a request about one secret.
+/// Parameters that name the project in a request about one secret.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -82,20 +82,20 @@ pub struct OfSecret {
     pub project: Option<String>,
 }
 
-/// Parameters of a write of a secret.
+/// Parameters of a request to write a secret's value.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct WriteSecret {
     /// The secret's project [default: default].
     pub project: Option<String>,
-    /// Whether the response must list, in its field `deployments`, every deployment that brings the
-    /// new value to a job. If so, the status is 503 while those deployments are not known yet.
+    /// Whether the response must list every deployment that brings the new value to a job. If so,
+    /// the HTTP status is 503 while those deployments are not known yet.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub deployments: bool,
 }
 
-/// The value of a secret.
+/// Parameters of a request to read a secret's value.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -106,12 +106,13 @@ pub struct ReadSecret {
     pub version: Option<u64>,
 }
 
-/// Parameters of replacing the key that seals secrets.
+/// Parameters of a request to rotate the key with which the cluster encrypts secrets.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct Rekey {
-    /// Whether to discard the encryption keys that no server has any more. The secrets that were
-    /// encrypted with those keys are discarded too.
+    /// Whether to rotate the key even if earlier encryption keys are lost on all servers. The
+    /// cluster then stops requiring those keys. Secrets that were encrypted with them stay
+    /// unreadable, and are reported as lost.
     pub without_keyring: bool,
 }

@@ -11,7 +11,7 @@ use super::time::Time;
 /// The header in which `PUT /v1/snapshot` takes the keyring's file of another cluster, in base64.
 pub const KEYRING_HEADER: &str = "orch-keyring";
 
-/// A server in a list.
+/// One server of the cluster, in a response that lists servers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ServerRow {
     /// The server's name, chosen by the operator.
@@ -44,9 +44,9 @@ pub struct ServerRow {
     /// none or is unreachable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zk_tls_addr: Option<String>,
-    /// The milliseconds by which the server's clock is ahead of cluster time, the common clock that
-    /// the leader keeps; negative if it is behind. Absent if the server is unreachable, or runs an
-    /// older release of orch.
+    /// The milliseconds by which the server's clock is ahead of cluster time; negative if it is
+    /// behind. Cluster time is the common clock that the leader keeps. Absent if the server is
+    /// unreachable, or runs an older release of orch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock_ahead_ms: Option<i64>,
     /// Why the server is failing although it runs; absent if no fault is known.
@@ -58,15 +58,16 @@ pub struct ServerRow {
 }
 
 open_enum! {
-    /// The fault of a running server: its disk completes no write, or other servers can't call it.
+    /// Why a server is failing although it runs, in a response. Either its disk completes no write,
+    /// or other servers can't connect to it.
     ServerFault {
         DiskStalled = "disk_stalled",
         Unreachable = "unreachable",
     }
 }
 
-/// The last error of a controller: background work of a server, such as the renewal of
-/// certificates.
+/// The last error of a controller, in a response. A controller does background work on a server,
+/// such as renewing certificates.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ControllerErrorRow {
     /// The server's name.
@@ -79,19 +80,19 @@ pub struct ControllerErrorRow {
     pub message: String,
 }
 
-/// Cluster time, with warnings about it and about the hosts' clocks. Cluster time is the common
-/// clock that the leader keeps, and hands over to the next leader.
+/// A response with the current cluster time, and with warnings about clocks. Cluster time is the
+/// common clock that the leader keeps, and hands over to the next leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TimeStatus {
     /// The time by which schedules, deadlines and tokens are measured.
     pub cluster_time: Time,
-    /// Warnings about clocks that differ from cluster time, and about a certificate authority (CA)
-    /// whose certificate is not valid at the time that the clock shows.
+    /// Warnings about clocks that differ from cluster time. There is also a warning if the
+    /// certificate of the cluster's certificate authority is not valid at the clock's time.
     pub warnings: Vec<TimeWarning>,
 }
 
-/// A warning about a problem that a wrong clock causes, or that the cluster does not have the
-/// number of servers that the server flag `--expect` names.
+/// A warning in the cluster's status. Either a wrong clock causes a problem, or the number of
+/// servers differs from the server flag `--expect`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TimeWarning {
     /// What the warning is about: `cluster time`, `clocks`, `authority` (the certificate authority)
@@ -103,8 +104,8 @@ pub struct TimeWarning {
     pub next_step: NextStep,
 }
 
-/// The result of setting cluster time, the common clock by which schedules, deadlines and tokens
-/// are measured.
+/// The response to a request to set cluster time. Cluster time is the common clock by which
+/// schedules, deadlines and tokens are measured.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SetTimeReply {
     /// Cluster time now.
@@ -114,7 +115,7 @@ pub struct SetTimeReply {
     pub moved_ms: i64,
 }
 
-/// A request to transfer leadership to another server.
+/// A request to make another server the cluster's Raft leader.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TransferRequest {
@@ -123,14 +124,15 @@ pub struct TransferRequest {
     pub to: Option<String>,
 }
 
-/// The result of a leadership transfer.
+/// The response to a request to make another server the cluster's Raft leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TransferReply {
     /// The new leader.
     pub leader: String,
 }
 
-/// The checksum of a server's state.
+/// A response with the checksum of the cluster's state as one server stores it. Comparing checksums
+/// shows whether the servers have the same state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ChecksumReply {
     /// The server that responded.
@@ -145,7 +147,7 @@ pub struct ChecksumReply {
     pub format: u32,
 }
 
-/// The result of restoring a snapshot.
+/// The response to a request to restore the cluster's state from a snapshot file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RestoreReply {
     /// The size of the snapshot in bytes.
@@ -166,16 +168,17 @@ pub struct RestoreReply {
     /// The number of ZooKeeper sessions that continue, because the restore has changed no znode.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zk_sessions_kept: Option<u64>,
-    /// The number of ZooKeeper sessions that the restore has ended, but whose clients may not know
-    /// that yet. Until such a client reconnects or times out, no ephemeral znode can be created
-    /// under the same parent as one of its session's ephemeral znodes.
+    /// The number of ended ZooKeeper sessions whose clients may not know yet that the restore has
+    /// ended them. Such a session blocks new ephemeral znodes under the parents of its own
+    /// ephemeral znodes. The block lasts until its client reconnects or times out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zk_sessions_revoked: Option<u64>,
     /// Warnings about topics (message queues) that the restore has left unchanged, although they
     /// are different in the snapshot.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
-    /// What is paused after the restore.
+    /// The work that is paused after the restore because it affects outside systems, such as
+    /// notifications and backups.
     #[serde(default, skip_serializing_if = "RestorePauseStatus::is_empty")]
     pub paused: RestorePauseStatus,
 }
@@ -183,7 +186,7 @@ pub struct RestoreReply {
 /// Ends the line of `orch version` if the program can't be a server.
 pub const CLIENT_ONLY: &str = "(command line only)";
 
-/// The orch executable that a server runs.
+/// A response that describes the orch executable that a server is running.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ProgramReply {
     /// The server that responded.
@@ -202,20 +205,21 @@ pub struct ProgramReply {
     pub ready: bool,
 }
 
-/// An orch executable that was uploaded to a server for an upgrade, and that the server has run
-/// once as a test.
+/// The response to the upload of a new orch executable to a server, for an upgrade. The server has
+/// checked that the executable runs on its host, but has not restarted with it yet.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ProgramReceived {
-    /// The version that the program prints.
+    /// The version that the uploaded executable prints for `orch version`.
     pub version: String,
-    /// The program's SHA-256.
+    /// The SHA-256 of the uploaded executable.
     pub sha256: String,
 }
 
-/// A request to restart a server with the orch executable that was uploaded to it.
+/// A request to upgrade a server, by restarting it with the orch executable that was uploaded to
+/// it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StartProgram {
-    /// The SHA-256 of the received program.
+    /// The SHA-256 of the uploaded executable.
     pub sha256: String,
 }

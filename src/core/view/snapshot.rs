@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::restore_pause::RestorePauseStatus;
 use super::time::Time;
 
-/// Summary of a saved snapshot.
+/// A summary of the contents of a snapshot. A snapshot is a file with the cluster's state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotSummary {
     /// Id of the original cluster, as 16 hexadecimal digits.
@@ -39,7 +39,7 @@ pub struct SnapshotSummary {
     pub checksum: String,
 }
 
-/// The ZooKeeper data in a snapshot.
+/// A summary of the ZooKeeper data in a snapshot. A snapshot is a file with the cluster's state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedZkSummary {
     /// The number of znodes; null if the snapshot was saved while a migration from ZooKeeper had
@@ -47,12 +47,13 @@ pub struct SavedZkSummary {
     pub znodes: Option<u64>,
     /// The digest of the znodes, as `orch zk stat` shows it.
     pub digest: Option<String>,
-    /// The migration from ZooKeeper because of which orch did not accept ZooKeeper clients when the
-    /// snapshot was saved, if there was one.
+    /// The migration from ZooKeeper that kept orch closed to ZooKeeper clients when the snapshot
+    /// was saved. Null if there was no such migration.
     pub migration: Option<SavedMigration>,
 }
 
-/// A migration from a ZooKeeper ensemble to orch, as recorded in a snapshot.
+/// A migration from a ZooKeeper ensemble to orch, as recorded in a snapshot. A snapshot is a file
+/// with the cluster's state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedMigration {
     pub name: String,
@@ -62,19 +63,22 @@ pub struct SavedMigration {
     pub source: String,
 }
 
-/// What restoring a snapshot of the cluster's state would do. Changes of znodes are not covered.
+/// The result of a dry run of restoring the cluster's state from a snapshot file. It says what the
+/// restore would do. Changes of ZooKeeper data are not covered.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, utoipa::ToSchema)]
 pub struct RestorePlan {
     /// Warnings about what the restore would lose or repeat, as sentences.
     pub warnings: Vec<String>,
     /// The number of existing topics (message queues) that the restore would leave unchanged.
     pub topics_kept: u64,
-    /// What is paused after the restore.
+    /// The work that would be paused after the restore because it affects outside systems, such as
+    /// notifications and backups.
     #[serde(default, skip_serializing_if = "RestorePauseStatus::is_empty")]
     pub paused: RestorePauseStatus,
 }
 
-/// A snapshot whose checksum is right.
+/// The result of verifying a snapshot whose checksum is right. A snapshot is a file with the
+/// cluster's state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(untagged)]
 pub enum VerifiedSnapshot {

@@ -9,15 +9,16 @@ use super::time::Time;
 use crate::model::source::{ItemKey, SourceCommit, SyncProblem, SyncState};
 use crate::open_enum::open_enum;
 
-/// The settings of a source: a Git repository that orch polls, and whose job files it applies to a
-/// project (GitOps). Applying a commit is called a sync. An omitted setting gets its default.
+/// The settings of a source, in a request or a response. A source is a Git repository whose job
+/// files orch applies to a project (GitOps). Applying a commit is called a sync. An omitted setting
+/// gets its default.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PutSource {
     /// The URL of the repository: HTTPS, HTTP or SSH, without a password.
     pub git: String,
-    /// The Git reference to follow: a branch, a tag or a full ref name. The default is HEAD, or if
-    /// `after` names another source, the reference of that source.
+    /// The Git reference to follow: a branch, a tag or a full ref name. The default is HEAD. If the
+    /// setting `after` names another source, the default is that source's reference.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub r#ref: Option<String>,
     /// The directory in the repository that has the files to apply [default: the whole repository].
@@ -32,7 +33,7 @@ pub struct PutSource {
     /// Whether to sync only on request.
     #[serde(default)]
     pub manual: bool,
-    /// The name of the secret with the credentials.
+    /// The name of the secret with the credentials for the Git repository.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub credentials: Option<String>,
     /// The CA certificates of the Git server, in PEM.
@@ -46,8 +47,8 @@ pub struct PutSource {
     /// source applies only commits that the other source has deployed and that were healthy there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
-    /// How long a commit must have been healthy in the other source that `after` names, before this
-    /// source applies it [default: 0s].
+    /// How long a commit must have been healthy in another source before this source applies it.
+    /// The setting `after` names that other source [default: 0s].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub soak: Option<String>,
     /// The name of a secret that contains a URL. The result of each sync is posted to that URL as
@@ -58,13 +59,13 @@ pub struct PutSource {
     /// implied if the repository URL in `git` has such an address.
     #[serde(default)]
     pub local: bool,
-    /// How long a sync waits for running batch jobs and workflow runs to end, before it stops them
-    /// in order to replace or remove their jobs [default: 1h].
+    /// How long a sync waits for running batch jobs and workflow runs to end, if it has to replace
+    /// or remove their jobs. After this time, the sync stops them [default: 1h].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grace: Option<String>,
-    /// Whether each directory with a Compose file is a separate application, whose name is put
-    /// before the names of its jobs, volumes and networks. Otherwise all Compose files form one
-    /// application.
+    /// Whether each directory with a Compose file is a separate application. The application's name
+    /// then prefixes the names of its jobs, volumes and networks. Otherwise all Compose files form
+    /// one application.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub separate: bool,
     /// The settings of previews. A preview deploys a branch whose name matches a pattern into a
@@ -73,8 +74,8 @@ pub struct PutSource {
     pub previews: Option<PreviewSettings>,
 }
 
-/// A request for a sync: that a source (a Git repository from which orch deploys) applies a commit
-/// now.
+/// A request to sync a source now. A source is a Git repository whose job files orch applies to a
+/// project (GitOps). Applying a commit is called a sync.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SyncSource {
@@ -93,8 +94,8 @@ pub struct SyncSource {
     pub accept_empty: bool,
 }
 
-/// A request to suspend a source (a Git repository from which orch deploys), so that it applies no
-/// commits and does not undo manual changes.
+/// A request to suspend a source. A source is a Git repository whose job files orch applies to a
+/// project (GitOps). A suspended source applies no commits, and does not undo manual changes.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SuspendSource {
@@ -103,8 +104,8 @@ pub struct SuspendSource {
     pub r#for: Option<String>,
 }
 
-/// A request to return a source (a Git repository from which orch deploys) to a commit that it
-/// applied earlier.
+/// A request to return a source to a commit that it applied earlier. A source is a Git repository
+/// whose job files orch applies to a project (GitOps).
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RollbackSource {
@@ -123,7 +124,7 @@ pub struct RollbackSource {
     pub accept_empty: bool,
 }
 
-/// A Git commit.
+/// A commit of a Git repository from which orch deploys jobs, in a response.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct CommitRow {
     /// The commit's full ID.
@@ -138,8 +139,8 @@ pub struct CommitRow {
     pub signer: Option<String>,
 }
 
-/// A source, as it appears in a list. A source is a Git repository that orch polls, and whose job
-/// files it applies to a project (GitOps). Applying a commit is called a sync.
+/// A source, in a response that lists sources. A source is a Git repository whose job files orch
+/// applies to a project (GitOps). Applying a commit is called a sync.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SourceRow {
     /// The owning project.
@@ -192,12 +193,13 @@ pub struct SourceRow {
 }
 
 open_enum! {
-    /// The state of a source (a Git repository from which orch deploys), or of a preview (a
-    /// temporary deployment of one branch). `out_of_sync`: a commit has yet to be requested or
-    /// promoted. `drifted`: something was changed by hand. `held`: the source was rolled back.
-    /// `blocked`: removing what has left the repository needs a confirmation. `unreachable`: the
-    /// Git server fails, or lacks the ref. `waiting`, `refused` and `ended` occur only for a branch
-    /// whose preview does not exist at present.
+    /// The state of a source or of a preview, in a response. A source is a Git repository from
+    /// which orch deploys. A preview is a temporary deployment of one branch. `out_of_sync`: the
+    /// source waits for a sync request, or for a first commit from the source that it follows.
+    /// `drifted`: something was changed by hand. `held`: the source was rolled back. `blocked`:
+    /// removing what has left the repository needs a confirmation. `unreachable`: the Git server
+    /// fails, or lacks the ref. `waiting`, `refused` and `ended` occur only for a branch whose
+    /// preview does not exist at present.
     SourceRowState {
         Pending = "pending",
         Syncing = "syncing",
@@ -217,9 +219,9 @@ open_enum! {
     }
 }
 
-/// A source, with the objects that it manages and its history. A source is a Git repository that
-/// orch polls, and whose job files it applies to a project (GitOps). Applying a commit is called a
-/// sync.
+/// A response that describes a source, with the objects that it manages and its history. A source
+/// is a Git repository whose job files orch applies to a project (GitOps). Applying a commit is
+/// called a sync.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SourceStatus {
     /// The source's row in the list of sources.
@@ -256,8 +258,8 @@ pub struct SourceStatus {
     pub items: Vec<SourceItemRow>,
     /// The source's syncs, newest first.
     pub history: Vec<SyncRow>,
-    /// The source's previews: the branches that match its pattern for previews, and so get a
-    /// temporary project of their own.
+    /// The source's previews. A preview deploys one branch into a temporary project of its own.
+    /// Each branch that matches the source's pattern for previews is listed.
     pub previews: Vec<PreviewRow>,
     /// The reason why the list of branches in `previews` is outdated or incomplete.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -268,8 +270,8 @@ pub struct SourceStatus {
     pub preview_of: Option<String>,
 }
 
-/// A job, variable, policy or set of alert rules that is managed by a source, a Git repository from
-/// which orch deploys.
+/// An object that a source manages, in a response: a job, a variable, a policy or a set of alert
+/// rules. A source is a Git repository whose job files orch applies to a project (GitOps).
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SourceItemRow {
     /// The kind of the item.
@@ -290,8 +292,8 @@ pub struct SourceItemRow {
 }
 
 open_enum! {
-    /// The kind of an object that is defined in a source, a Git repository from which orch deploys.
-    /// `rules` are alert rules.
+    /// The kind of an object that a source defines. A source is a Git repository whose job files
+    /// orch applies to a project (GitOps). `rules` are alert rules.
     SourceItemKind {
         Job = "job",
         Variable = "variable",
@@ -312,9 +314,9 @@ impl From<&ItemKey> for SourceItemKind {
 }
 
 open_enum! {
-    /// Whether an object is as it is defined in its source, the Git repository from which orch
-    /// deploys it. `drifted`: it was changed by hand. `reverted`: its deployment was reverted.
-    /// `orphaned`: it is no longer in the repository.
+    /// Whether an object in the cluster matches its definition in the Git repository from which
+    /// orch deploys it. `drifted`: the object was changed by hand. `reverted`: its deployment was
+    /// reverted. `orphaned`: the object is no longer in the repository.
     SourceItemState {
         Synced = "synced",
         /// It was changed outside of the source.
@@ -325,7 +327,8 @@ open_enum! {
     }
 }
 
-/// A reason why a commit of a Git repository can't be applied, such as an error in a job file.
+/// A reason why orch can't deploy a commit of a Git repository, in a response. An example is an
+/// error in a job file.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SourceProblem {
     /// The path in the repository; empty if it concerns no file.
@@ -340,8 +343,8 @@ pub struct SourceProblem {
     pub text: String,
 }
 
-/// A sync: one attempt to apply a commit of a source, which is a Git repository from which orch
-/// deploys.
+/// One sync of a source, in a response. A source is a Git repository whose job files orch applies
+/// to a project (GitOps). A sync is one attempt to apply a commit.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SyncRow {
     /// The sync's number, from 1.
@@ -370,9 +373,9 @@ pub struct SyncRow {
 }
 
 open_enum! {
-    /// The state of a sync, which is one attempt to apply a commit of a Git repository. `blocked`
-    /// means that the commit is applied, but removing what has left the repository needs a
-    /// confirmation.
+    /// The state of a sync, in a response. A sync is one attempt to deploy a commit of a Git
+    /// repository. `blocked` means that the commit is applied, but removing what has left the
+    /// repository needs a confirmation.
     SyncRowState {
         Running = "running",
         Applied = "applied",
@@ -395,16 +398,16 @@ impl From<SyncState> for SyncRowState {
     }
 }
 
-/// What would change if a source (a Git repository from which orch deploys) were asked to sync,
-/// that is to apply its commit, now.
+/// A response that shows what a sync of a source would change now. A source is a Git repository
+/// whose job files orch applies to a project (GitOps). Applying a commit is called a sync.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SourceDiff {
     /// The commit that the sync would apply.
     pub commit: CommitRow,
     /// The changes, in their order.
     pub items: Vec<SourceDiffRow>,
-    /// Whether so much has left the repository that removing it from the cluster needs a
-    /// confirmation: a sync request with `prune`.
+    /// Whether the sync would remove so many objects from the cluster that it needs a confirmation.
+    /// To confirm, send a sync request with `prune`.
     pub blocked: bool,
     /// The reasons why the commit would be refused.
     pub problems: Vec<SourceProblem>,
@@ -412,17 +415,18 @@ pub struct SourceDiff {
     pub warnings: Vec<String>,
 }
 
-/// A change to one object, such as a job, that a sync would make. A sync applies a commit of a Git
-/// repository to a project.
+/// A change that a sync would make to one object, such as a job, in a response. A sync applies a
+/// commit of a Git repository to a project.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SourceDiffRow {
     /// The kind of the item.
     pub kind: SourceItemKind,
     /// The item's name.
     pub name: String,
-    /// What the sync does with the object: `create`, `update`, `start`, `adopt` (it already exists
-    /// as defined, and is managed from the repository from now on), `prune` (it has left the
-    /// repository, and is stopped or removed), or `orphan` (it has left the repository, but stays).
+    /// What the sync does with the object: `create`, `update`, `start`, `adopt`, `prune` or
+    /// `orphan`. `adopt`: the object already exists as defined, and is managed from the repository
+    /// from now on. `prune`: the object has left the repository, and is stopped or removed.
+    /// `orphan`: the object has left the repository, but stays in the cluster.
     pub action: String,
     /// The file that defines the item; empty if none does.
     pub file: String,
@@ -433,8 +437,8 @@ pub struct SourceDiffRow {
     pub changes: Vec<FieldChange>,
 }
 
-/// The source that manages a job. A source is a Git repository that orch polls, and whose job files
-/// it applies (GitOps).
+/// The source that manages a job, in a response about the job. A source is a Git repository whose
+/// job files orch applies to a project (GitOps).
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JobSource {
     /// The source's name in the job's project.

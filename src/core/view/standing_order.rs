@@ -3,8 +3,9 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// A standing order: a setting that keeps acting on behalf of the caller that wrote it, its author.
-/// Examples are a scheduled backup, an alert receiver and a webhook.
+/// A standing order, in a response. A standing order is a setting that keeps acting on behalf of
+/// its author. The author is the caller that wrote the setting. Examples are a scheduled backup, an
+/// alert receiver and a webhook.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StandingOrderRow {
     /// The order's kind and name, in words.

@@ -7,16 +7,17 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::time::Time;
 
-/// A topic: a message queue that belongs to one project, which can grant other projects access.
-/// Such another project sees only its own grant and subscriptions here.
+/// A response that describes a topic. A topic is a message queue. A topic belongs to one project,
+/// which can grant access to other projects. Those projects see only their own grants and
+/// subscriptions here.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct TopicRow {
     /// The owning project.
     pub project: String,
     /// The topic's name in its project.
     pub name: String,
-    /// The patterns of the subjects (message addresses, as in NATS) whose messages the topic
-    /// stores.
+    /// The patterns of the subjects whose messages the topic stores. A subject is the address of a
+    /// message, as in NATS.
     pub subjects: Vec<String>,
     /// The number of stored messages.
     pub messages: u64,
@@ -38,7 +39,8 @@ pub struct TopicRow {
     pub retention: String,
     /// The last sequence number that was assigned.
     pub last_seq: u64,
-    /// Messages that expired or were dropped before a subscription had acknowledged them.
+    /// The number of messages that expired or were dropped before a subscription had acknowledged
+    /// them.
     pub dropped: u64,
     /// The number of attempts to publish a message that were refused, or whose outcome is unknown.
     #[serde(default)]
@@ -59,8 +61,8 @@ pub struct TopicRow {
     pub warnings: Vec<String>,
 }
 
-/// The size that a topic (a message queue) can currently reach, if another limit, such as a quota,
-/// is lower than its configured size.
+/// The effective size limit of a topic, in a response. A topic is a message queue. This limit
+/// applies if another limit, such as a quota, is lower than the topic's configured size.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct TopicBound {
     /// The size in bytes that the topic's stored messages can reach.
@@ -69,7 +71,8 @@ pub struct TopicBound {
     pub set_by: String,
 }
 
-/// The cluster-wide limit for the size of the messages in all topics (message queues), in bytes.
+/// A response with the cluster-wide limit for the total size of stored messages, in bytes. The
+/// limit covers all topics, which are orch's message queues.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct MessageLimitRow {
     /// The limit.
@@ -77,14 +80,14 @@ pub struct MessageLimitRow {
     /// The bytes that all projects use.
     pub used: u64,
     /// The total usage in bytes from which the cluster counts as nearly full. From then on, a
-    /// project can add messages only while it uses less than `share`.
+    /// project can add messages only while it uses less than the bytes in the field `share`.
     pub nearly_full: u64,
     /// The bytes that each project may use even when the cluster is nearly full.
     pub share: u64,
 }
 
-/// A request to change the cluster-wide limit for the size of the messages in all topics (message
-/// queues).
+/// A request to change the cluster-wide limit for the total size of stored messages. The limit
+/// covers all topics, which are orch's message queues.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct MessageLimitSettings {
@@ -92,11 +95,12 @@ pub struct MessageLimitSettings {
     pub size: String,
 }
 
-/// A subscription of a topic (a message queue). It gets each message at least once, and its
-/// consumers share the work. A message that can't be processed is set aside as a dead letter.
+/// A response that describes a subscription of a topic. A topic is a message queue. The
+/// subscription gets each message at least once, and its consumers share the work. A message that
+/// can't be processed is set aside as a dead letter.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct SubscriptionRow {
-    /// The project that consumes.
+    /// The project that owns the subscription and consumes its messages.
     pub project: String,
     /// The subscription's name in its project.
     pub name: String,
@@ -105,7 +109,8 @@ pub struct SubscriptionRow {
     pub filters: Vec<String>,
     /// The time that a consumer has to acknowledge a delivery.
     pub ack_wait: String,
-    /// Deliveries before a message becomes a dead letter; none: unlimited.
+    /// How many times a message is delivered before it is set aside as a dead letter; null if there
+    /// is no limit.
     pub max_deliver: Option<u32>,
     /// The number of messages that are not acknowledged yet, without dead letters.
     pub backlog: u64,
@@ -123,7 +128,8 @@ pub struct SubscriptionRow {
     pub oldest_seconds: u64,
 }
 
-/// Settings of a topic. Absent ones have their default, or with `PATCH` stay as they are.
+/// A request to create a topic or change its settings. A topic is a message queue. An absent
+/// setting gets its default; with `PATCH`, it stays as it is.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct TopicSettings {
@@ -139,7 +145,8 @@ pub struct TopicSettings {
     pub retention: Option<String>,
 }
 
-/// The rights of another project on a topic (a message queue), to be granted or revoked.
+/// A request to grant or revoke the rights of another project on a topic. A topic is a message
+/// queue.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TopicGrant {
@@ -149,22 +156,24 @@ pub struct TopicGrant {
     pub can: Vec<String>,
 }
 
-/// Settings of a subscription. Absent ones stay as they are.
+/// A request to create a subscription of a topic or change its settings. A topic is a message
+/// queue. Consumers get its messages through a subscription. An absent setting stays as it is.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SubscriptionSettings {
-    /// The position at which the subscription starts: `first`, `new` or a sequence number
-    /// [default: first].
+    /// The message of the topic at which the subscription starts: `first` for the oldest, `new` for
+    /// the next one that is published, or a sequence number [default: first].
     pub start: Option<String>,
     /// The patterns of the subjects whose messages the subscription gets [default: all].
     pub filters: Option<Vec<String>>,
     /// The time that a consumer has to acknowledge a delivery [default: 30s].
     pub ack_wait: Option<String>,
-    /// Deliveries before a message becomes a dead letter [default: 5].
+    /// How many times a message is delivered without success before it is set aside as a dead
+    /// letter [default: 5].
     pub max_deliver: Option<u32>,
 }
 
-/// A message to publish.
+/// One message in a request to publish to a topic. A topic is a message queue.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct NewMessage {
@@ -172,8 +181,8 @@ pub struct NewMessage {
     pub body: Option<String>,
     /// The body as any bytes in Base64, instead of `body`.
     pub body_base64: Option<String>,
-    /// The message's subject (its address, as in NATS), which must be one of the topic's subjects
-    /// [default: the topic's first subject].
+    /// The message's subject. A subject is the address of a message, as in NATS. It must be one of
+    /// the topic's subjects [default: the topic's first subject].
     pub subject: Option<String>,
     /// The ordering key: messages with the same key are delivered one at a time, in order.
     pub key: Option<String>,
@@ -185,7 +194,7 @@ pub struct NewMessage {
     pub delay: Option<String>,
 }
 
-/// Messages to publish.
+/// A request to publish messages to a topic. A topic is a message queue.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PublishRequest {
@@ -193,7 +202,8 @@ pub struct PublishRequest {
     pub messages: Vec<NewMessage>,
 }
 
-/// The confirmation of a published message, which is now on disk on a majority of the servers.
+/// The confirmation of one message, in the response to a request to publish to a topic. A topic is
+/// a message queue. The message is now on disk on a majority of the servers.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct PublishRow {
     /// The message's sequence number.
@@ -203,8 +213,9 @@ pub struct PublishRow {
     pub duplicate: bool,
 }
 
-/// A message that is stored in a topic. It is a dead letter if a subscription has stopped
-/// delivering it, because no consumer processed it.
+/// A message of a topic, in a response. A topic is a message queue. Handing the message to a
+/// consumer is called a delivery. If no consumer processes the message, its subscription sets it
+/// aside as a dead letter.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct MessageRow {
     /// The message's sequence number.
@@ -247,7 +258,8 @@ pub struct MessageRow {
     pub reason: Option<String>,
 }
 
-/// Messages that were read without consuming them.
+/// A response with messages of a topic. A topic is a message queue. Reading messages in this way
+/// does not consume them.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct MessageList {
     /// The messages, oldest first; empty at the end.
@@ -256,8 +268,8 @@ pub struct MessageList {
     pub next: u64,
 }
 
-/// A consumer's request for the next messages of a subscription. Each message that it is handed is
-/// called a delivery.
+/// A consumer's request for the next messages of a subscription to a topic. A topic is a message
+/// queue. Each message that the consumer gets is called a delivery.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct PullMessages {
@@ -267,8 +279,8 @@ pub struct PullMessages {
     pub wait: Option<String>,
 }
 
-/// A consumer's acknowledgement or rejection of one message that a subscription has delivered to
-/// it.
+/// A consumer's acknowledgement or rejection of one message, in a request. The consumer got the
+/// message from a topic, which is a message queue.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct DeliveryAnswer {
@@ -286,7 +298,8 @@ pub struct DeliveryAnswer {
     pub reason: Option<String>,
 }
 
-/// A consumer's request to acknowledge or reject messages that a subscription has delivered to it.
+/// A consumer's request to acknowledge or reject messages. The consumer got the messages from a
+/// topic, which is a message queue.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SettleRequest {
@@ -295,8 +308,8 @@ pub struct SettleRequest {
     pub answers: Vec<DeliveryAnswer>,
 }
 
-/// A request to deliver a subscription's dead letters again: the messages that it had set aside
-/// because no consumer processed them.
+/// A request to deliver the dead letters of a subscription to a topic again. A topic is a message
+/// queue. A dead letter is a message that was set aside because no consumer processed it.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RedriveRequest {
@@ -304,14 +317,15 @@ pub struct RedriveRequest {
     pub seq: Option<u64>,
 }
 
-/// The result of a change to several messages.
+/// The response to a request that changes several messages of a topic. A topic is a message queue.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct MessageCount {
     /// The number of changed messages.
     pub count: u64,
 }
 
-/// A text message from a WebSocket's client, with exactly one operation.
+/// A request that a client sends as a text message over the WebSocket of a topic. A topic is a
+/// message queue. The request has exactly one of the fields `publish`, `pull` and `settle`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct TopicSocketRequest {
@@ -325,7 +339,8 @@ pub struct TopicSocketRequest {
     pub settle: Option<SettleRequest>,
 }
 
-/// A request about a subscription.
+/// Parameters that select the subscription in a request about a topic. A topic is a message queue.
+/// Consumers get its messages through a subscription.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -337,7 +352,8 @@ pub struct SubscriptionQuery {
     pub subscription: Option<String>,
 }
 
-/// A read of a topic's messages.
+/// Parameters of a request to read the messages of a topic without consuming them. A topic is a
+/// message queue.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -354,7 +370,8 @@ pub struct ReadMessages {
     pub wait: Option<String>,
 }
 
-/// A read of a subscription's dead letters.
+/// Parameters of a request to read the dead letters of a subscription to a topic. A topic is a
+/// message queue. A dead letter is a message that was set aside because no consumer processed it.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]

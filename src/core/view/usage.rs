@@ -8,7 +8,7 @@ use super::allocation::AllocationState;
 use super::node::{NodeRowState, NodeUsage};
 use super::time::Time;
 
-/// Resource usage, as last measured by agents.
+/// A response with the resource usage of nodes and allocations, as measured by agents.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 pub struct UsageReply {
     /// All nodes, by name.
@@ -25,7 +25,7 @@ pub struct UsageReply {
     pub gaps: Vec<String>,
 }
 
-/// The traffic through proxies.
+/// A response with the traffic that proxies, orch's load balancers, have sent to services.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 pub struct ServicesReply {
     /// Ports of services, the busiest first.
@@ -38,7 +38,7 @@ pub struct ServicesReply {
     pub gaps: Vec<String>,
 }
 
-/// The traffic of a port of a service.
+/// The traffic that proxies have sent to one port of a service, in a response.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 pub struct ServiceUse {
     /// The service's project.
@@ -63,7 +63,8 @@ pub struct ServiceUse {
     pub slowest: Option<f64>,
 }
 
-/// Usage over time: one value per interval, oldest first; absent where nothing was measured.
+/// The CPU and memory usage of a node or replica over time, in a response. Each list has one value
+/// per interval, oldest first. A value is null if nothing was measured in its interval.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 pub struct UsageHistory {
     /// The length of an interval in seconds.
@@ -74,7 +75,7 @@ pub struct UsageHistory {
     pub memory: Vec<Option<f64>>,
 }
 
-/// The resource usage of a node.
+/// The resource usage of one node, in a response.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct NodeUse {
     /// The node's name.
@@ -83,7 +84,7 @@ pub struct NodeUse {
     pub state: NodeRowState,
     /// Total resources for jobs.
     pub resources: Resources,
-    /// Reserved resources.
+    /// The resources that the allocations on the node have reserved.
     pub allocated: Resources,
     /// The last measured usage; absent before the first heartbeat.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -96,7 +97,7 @@ pub struct NodeUse {
     pub history: Option<UsageHistory>,
 }
 
-/// The resource usage of a replica.
+/// The CPU and memory usage of one replica, in a response.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct AllocationUse {
     /// The owning project.

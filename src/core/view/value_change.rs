@@ -3,7 +3,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The deployments that bring the new value of a secret or variable to the jobs that use it.
+/// A part of the response to a change of a secret or variable. It lists the deployments that bring
+/// the new value to the jobs that use it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ValueDeployments {
     /// One deployment for each affected job that the caller may read.
@@ -19,7 +20,8 @@ impl ValueDeployments {
     }
 }
 
-/// The deployment that brings the new value of a secret or variable to one job.
+/// A part of the response to a change of a secret or variable. It describes the deployment that
+/// brings the new value to one job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ValueDeployment {
     /// The job's project.

@@ -7,7 +7,8 @@ use utoipa::ToSchema;
 use super::time::Time;
 use super::value_change::ValueDeployments;
 
-/// A variable in a list, without its value.
+/// A variable without its value, in a response that lists variables. A variable is a configuration
+/// value that the cluster stores under a path.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VariableRow {
     /// The owning project; empty for the cluster.
@@ -36,14 +37,15 @@ pub struct VariableRow {
     pub locked: bool,
 }
 
-/// The result of writing a variable.
+/// The response to a request to write a variable. A variable is a configuration value that the
+/// cluster stores under a path.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VariableWritten {
     /// The index of this write. Pass it as `?if_index=` in the next write, to write only if the
     /// variable has not changed since.
     pub index: u64,
-    /// A warning if the variable is managed from a Git repository (a source), whose next sync will
-    /// undo this write.
+    /// A warning if orch deploys the variable from a Git repository, and will therefore undo this
+    /// write.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
     /// The deployments that bring the value to jobs; absent if there are none.
@@ -51,7 +53,8 @@ pub struct VariableWritten {
     pub deployments: ValueDeployments,
 }
 
-/// A revision of a variable.
+/// One revision of a variable, in a response. A variable is a configuration value that the cluster
+/// stores under a path. Each write makes a numbered revision.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Revision {
     /// The revision's number, from 1.
@@ -73,9 +76,9 @@ pub struct Revision {
     pub deployments: ValueDeployments,
 }
 
-/// The effective value of a key, and the variables that it comes from. Variables are set in three
-/// layers: a project inherits from the cluster, and a job from its project. A key is the path of a
-/// variable, or of a field in a variable's JSON value.
+/// A response that explains the effective value of a configuration key. A key is the path of a
+/// variable, or of a field in a variable's JSON value. Variables are set in three layers: the
+/// cluster, a project and a job. A project inherits from the cluster, and a job from its project.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Explanation {
     /// The key.
@@ -89,9 +92,9 @@ pub struct Explanation {
     pub sources: Vec<Source>,
 }
 
-/// A variable that contributes a value for a key (a path such as `cache/host`) in one of three
-/// layers: the cluster, a project, which inherits from the cluster, or a job, which inherits from
-/// its project.
+/// One variable that defines a configuration key, in a response that explains the key's value. A
+/// key is a path such as `cache/host`. Variables are set in three layers: the cluster, a project
+/// and a job. A project inherits from the cluster, and a job from its project.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Source {
     /// The variable's layer: `cluster`, `project` or `job`.

@@ -8,7 +8,7 @@ use crate::model::volume_move::InactiveStatus;
 use crate::open_enum::open_enum;
 use crate::time::Time;
 
-/// A volume on one node.
+/// A volume on one node, in a response that lists volumes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VolumeRow {
     /// The volume's name in the container engine, such as Docker.
@@ -46,8 +46,8 @@ pub struct VolumeRow {
     pub record: Option<CopyRecord>,
 }
 
-/// What the cluster has recorded about one copy of a named volume. A copy is the volume's data on
-/// one node; copies are not replicated or kept in sync.
+/// What the cluster has recorded about one copy of a named volume, in a response. A copy is the
+/// volume's data on one node. Copies are not replicated or kept in sync.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CopyRecord {
     /// The copy's state. It is `new` before its first use, and `unreachable` while its node is not
@@ -80,17 +80,19 @@ pub struct CopyRecord {
     /// upgraded to version 5 of its log format.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<CopyOriginRow>,
-    /// Whether this copy has reappeared after its jobs had continued without it, as when a lost
-    /// host returns. An operator then has to choose which copy the jobs use, or remove this one.
+    /// Whether this copy has reappeared after its jobs had continued without it. That can happen
+    /// when a lost host returns. An operator then has to choose which copy the jobs use, or remove
+    /// this one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub returned: bool,
-    /// The most recent copies that the volume used to have, but no longer has, newest first. If a
-    /// page lists the volume several times, only the first of those rows has this field.
+    /// The volume's most recent former copies, newest first. A former copy was moved away or lost.
+    /// If a page lists the volume several times, only the first of those rows has this field.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_copies: Vec<FormerCopyRow>,
 }
 
-/// How and when a copy of a volume, that is the volume's data on one node, came to that node.
+/// How and when a copy of a volume came to its node, in a response. A copy is the volume's data on
+/// one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CopyOriginRow {
     /// How the copy came to its node.
@@ -104,8 +106,8 @@ pub struct CopyOriginRow {
     pub message: String,
 }
 
-/// What was last known of a copy of a volume (the volume's data on one node) that has since been
-/// moved away or lost.
+/// What was last known of a former copy of a volume, in a response. A copy is the volume's data on
+/// one node. A former copy has been moved away or lost.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FormerCopyRow {
     /// The name that the copy had in the container engine.
@@ -134,10 +136,10 @@ pub struct FormerCopyRow {
 }
 
 open_enum! {
-    /// How a copy of a volume (the volume's data on one node) came to its node. It was `created`
-    /// empty, `moved` from another node, or restored from a `file` or a `backup`. `found`: the node
-    /// reported it, and nothing else is known. `returned`: it was lost, and a node has reported it
-    /// again.
+    /// How a copy of a volume came to its node. A copy is the volume's data on one node. The copy
+    /// was `created` empty, `moved` from another node, or restored from a `file` or a `backup`.
+    /// `found`: the node reported the copy, and nothing else is known. `returned`: the copy was
+    /// lost, and a node has reported it again.
     VolumeCopyOrigin {
         /// It was created empty for a replica.
         Created = "created",
@@ -155,9 +157,9 @@ open_enum! {
 }
 
 open_enum! {
-    /// Why a copy of a volume (the volume's data on one node) no longer exists. `moved`: the data
-    /// went to another node. Otherwise the copy was lost, and then `replaced` by another copy,
-    /// `reset` by an operator, or `removed` from the cluster's records.
+    /// Why a copy of a volume no longer exists. A copy is the volume's data on one node. `moved`:
+    /// the data went to another node. Otherwise the copy was lost, and then `replaced` by another
+    /// copy, `reset` by an operator, or `removed` from the cluster's records.
     FormerCopyState {
         /// Its data was moved to another node.
         Moved = "moved",
@@ -171,11 +173,11 @@ open_enum! {
 }
 
 open_enum! {
-    /// The state of a copy of a volume, that is of the volume's data on one node. `new`: no task
-    /// has used it yet. `unreachable`: its node is not connected. `missing`: the node no longer has
-    /// it. `replaced`: the node has a different volume of the same name. `incomplete`: a move has
-    /// not copied all data to it. `outdated`: a move has left it behind. `discarded`: it is about
-    /// to be removed.
+    /// The state of a copy of a volume. A copy is the volume's data on one node. `new`: no task has
+    /// used the copy yet. `unreachable`: its node is not connected. `missing`: the node no longer
+    /// has the copy. `replaced`: the node has a different volume of the same name. `incomplete`: a
+    /// move to this node has not transferred all data. `outdated`: the volume has moved to another
+    /// node, and this copy was left behind. `discarded`: the copy is about to be removed.
     VolumeCopyState {
         /// No task has used it yet.
         New = "new",
@@ -231,7 +233,8 @@ impl VolumeRow {
     }
 }
 
-/// The copy of a named volume that replicas of a job use. A copy is the volume's data on one node.
+/// The copy of a named volume that replicas of a job use, in a response about the job. A copy is
+/// the volume's data on one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct JobVolume {
     /// The volume's name in the container engine, such as Docker.
@@ -247,18 +250,18 @@ pub struct JobVolume {
     /// while the job fails to come up after that move.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moved_from: Option<String>,
-    /// The ID of the operation that is recovering the copy.
+    /// The ID of the background operation that is recovering this copy's missing data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovery: Option<u64>,
 }
 
-/// The result of resetting a volume. A reset lets jobs that wait for the volume's lost data start
-/// without that data.
+/// The response to a request to reset a volume. Jobs wait if their volume's data is lost. A reset
+/// lets them start without that data.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VolumeReset {
     /// The volume's name in the container engine, such as Docker.
     pub name: String,
-    /// The nodes whose lost data of the volume the jobs no longer wait for.
+    /// The nodes on which the volume's data was lost. The jobs no longer wait for that data.
     pub nodes: Vec<String>,
     /// A warning if the volume's jobs may now get other existing data of the volume, instead of an
     /// empty volume.
@@ -266,7 +269,8 @@ pub struct VolumeReset {
     pub warning: Option<String>,
 }
 
-/// Parameters for resetting a volume.
+/// Parameters of a request to reset a volume. Jobs wait if their volume's data is lost. A reset
+/// lets them start without that data.
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ResetVolume {
@@ -277,7 +281,7 @@ pub struct ResetVolume {
     pub node: Option<String>,
 }
 
-/// A node whose volumes are missing from a list.
+/// A node that did not answer when volumes were listed. Its volumes are missing from the response.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct UnansweredNode {
     /// The node.
@@ -288,7 +292,7 @@ pub struct UnansweredNode {
     pub has_data: bool,
 }
 
-/// The volumes of some nodes.
+/// A response with one page of the list of volumes. Each page covers some of the nodes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VolumePage {
     /// The volumes. More pages can follow even if this list is empty.
@@ -300,7 +304,7 @@ pub struct VolumePage {
     pub next_cursor: Option<String>,
 }
 
-/// The result of restoring a volume's data on a node.
+/// The response to a request to restore a volume's files on a node from an uploaded archive.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VolumeRestored {
     /// The volume's name in the container engine, such as Docker.
@@ -316,7 +320,7 @@ pub struct VolumeRestored {
     pub warning: Option<String>,
 }
 
-/// Parameters for listing volumes.
+/// Parameters of a request for one page of the list of volumes.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -334,7 +338,7 @@ pub struct ListVolumes {
     pub cursor: Option<String>,
 }
 
-/// Parameters for removing a volume.
+/// Parameters of a request to delete a volume, with its data, from one node.
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct RemoveVolume {
@@ -353,7 +357,7 @@ pub struct RemoveVolume {
     pub detach: bool,
 }
 
-/// Parameters for saving a volume.
+/// Parameters of a request to download a volume's files from one node, as an archive.
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct SaveVolume {
@@ -370,7 +374,7 @@ pub struct SaveVolume {
     pub live: bool,
 }
 
-/// Parameters for restoring a volume.
+/// Parameters of a request to restore a volume's files on one node from an uploaded archive.
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct RestoreVolume {

@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 /// A request to choose which copy of a volume its jobs use. A copy is the volume's data on one
-/// node; there can be several, for example after a move or a restore. The jobs then run on the node
-/// of the chosen copy.
+/// node. There can be several copies, for example after the volume was moved or restored. The jobs
+/// then run on the node of the chosen copy.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct UseVolume {
@@ -19,9 +19,9 @@ pub struct UseVolume {
     /// node: in anonymous volumes, host directories, or volumes with a volume driver.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_empty: bool,
-    /// Which data to keep if the volume was being moved back to this node, and the cluster has lost
-    /// the outcome of that move. The node then has both its outdated copy and the moved data, and
-    /// the request is refused without this field.
+    /// Which data to keep after an unfinished move of the volume back to this node. This matters
+    /// only if the cluster has lost the outcome of that move. The node then has both its outdated
+    /// copy and the moved data, and the request is refused without this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_move: Option<LostMoveEnd>,
     /// Whether to only check the request and return what it would do, without changing anything.
@@ -29,9 +29,10 @@ pub struct UseVolume {
     pub dry_run: bool,
 }
 
-/// Which data to keep if a volume was being moved back to a node that still had its outdated data,
-/// and the cluster has lost the outcome of that move. `finish` replaces the outdated data with the
-/// moved data; `cancel` keeps the outdated data, and deletes the moved data.
+/// Which data to keep, in a request that chooses the data for a volume's jobs. It applies if the
+/// volume was being moved back to an earlier node, and the cluster has lost the outcome of that
+/// move. That node then has both its outdated data and the moved data. `finish` replaces the
+/// outdated data with the moved data. `cancel` keeps the outdated data, and deletes the moved data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum LostMoveEnd {
@@ -41,8 +42,8 @@ pub enum LostMoveEnd {
     Cancel,
 }
 
-/// The result, or the dry run, of choosing which copy of a volume its jobs use. A copy is the
-/// volume's data on one node.
+/// The response to a request to choose which copy of a volume its jobs use. A copy is the volume's
+/// data on one node. In a dry run, the response says what would happen.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VolumeChoice {
     /// The node on which the jobs run from now on.
@@ -61,8 +62,8 @@ pub struct VolumeChoice {
     pub warnings: Vec<String>,
 }
 
-/// A copy of a volume, that is the volume's data on one node, which was either chosen for the
-/// volume's jobs or left unused.
+/// One copy of a volume, in the response to a request to choose which copy the volume's jobs use. A
+/// copy is the volume's data on one node. This copy was either chosen or left unused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ComparedCopy {
     /// The volume's name in the container engine, such as Docker.

@@ -33,17 +33,18 @@ pub struct MoveRequest {
     pub dry_run: bool,
 }
 
-/// The project of a move.
+/// Parameters that name the project in a request about work on volumes, such as moving them to
+/// another node or recovering them.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct MoveProject {
-    /// The volume's project. If absent: the project `default`, or all projects when moves are
-    /// listed.
+    /// The project of the volumes. If absent, a list covers all projects, and other requests use
+    /// the project `default`.
     pub project: Option<String>,
 }
 
-/// The plan for moving a volume to another node, with all the volumes and jobs that have to move
-/// with it.
+/// The plan for moving a volume to another node, in a response. It lists all volumes and jobs that
+/// have to move together.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MovePlan {
     /// The ID of the move; absent in a dry run.
@@ -70,7 +71,7 @@ pub struct MovePlan {
     pub warnings: Vec<String>,
 }
 
-/// One of the volumes that are moved to another node together.
+/// One volume in the plan for moving volumes to another node, in a response.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PlannedVolume {
     /// The volume's name in the container engine, such as Docker.
@@ -82,8 +83,9 @@ pub struct PlannedVolume {
     pub files: Option<u64>,
 }
 
-/// A move of volumes to another node, in progress or ended. The data is copied in passes while the
-/// jobs run. Then the jobs stop for a last pass, and switch to the new node.
+/// A response that describes a move of volumes to another node, in progress or ended. The data is
+/// copied in passes while the jobs run. Then the jobs stop for a last pass, and switch to the new
+/// node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VolumeMoveRow {
     /// The move's ID.
@@ -150,7 +152,8 @@ open_enum! {
     }
 }
 
-/// A volume that has to move to another node because its node is being drained.
+/// A volume on a node that is being drained, in a response about the drain. The volume has to move
+/// to another node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DrainVolume {
     /// The volume's name in the container engine. An anonymous volume that is deleted with its
@@ -170,7 +173,8 @@ pub struct DrainVolume {
     pub plan: Option<MovePlan>,
 }
 
-/// The dry run of a drain.
+/// Parameters of a request for a dry run of draining a node. The dry run shows what would move to
+/// other nodes.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct PlanDrain {

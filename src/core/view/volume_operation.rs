@@ -7,8 +7,9 @@ use utoipa::ToSchema;
 use crate::open_enum::open_enum;
 use crate::time::Time;
 
-/// An operation on volumes that is in progress or has ended recently: a restore from a backup, an
-/// upload of a file, a removal, or a recovery of missing data.
+/// A response that describes an operation on volumes. An operation is background work that restores
+/// volumes from a backup or an uploaded file, removes them, or recovers their missing data. The
+/// operation is in progress, or has ended recently.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct OperationRow {
     /// The operation's ID.
@@ -50,7 +51,8 @@ pub struct OperationRow {
     pub started_at: Time,
 }
 
-/// A volume that an operation (a restore, upload, removal or recovery) works on.
+/// One volume of an operation, in a response. An operation is background work that restores volumes
+/// from a backup or an uploaded file, removes them, or recovers their missing data.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct OperationVolumeRow {
     /// The volume's name in the container engine, such as Docker.
@@ -70,8 +72,9 @@ pub struct OperationVolumeRow {
     pub in_doubt: bool,
 }
 
-/// Work on volumes that is in progress: a move to another node, a run of a backup, or an operation
-/// (a restore, upload, removal or recovery).
+/// One entry in a response that lists the work in progress on volumes. The work is a move to
+/// another node, a run of a backup, or an operation. An operation is background work that restores
+/// volumes from a backup or an uploaded file, removes them, or recovers their missing data.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct InProgressRow {
     /// The kind of the work.
@@ -98,8 +101,10 @@ pub struct InProgressRow {
 }
 
 open_enum! {
-    /// A kind of work on volumes. The API lists `restore`, `upload`, `removal` and `recovery`
-    /// together as volume operations; `move` and `backup` have lists of their own.
+    /// A kind of background work on volumes. `restore`: restoring from a backup. `upload`:
+    /// restoring from an uploaded file. `removal`: deleting a volume. `recovery`: recovering
+    /// missing data. The API lists these four together as volume operations. `move` and `backup`
+    /// have lists of their own.
     VolumeWorkKind {
         Move = "move",
         Backup = "backup",
@@ -111,8 +116,9 @@ open_enum! {
 }
 
 open_enum! {
-    /// The error with which a node's agent has answered an operation on volumes. A request that
-    /// waits for the operation gets the same value as `code` in its error response.
+    /// The error with which a node's agent has answered the removal of a volume, or the upload of
+    /// its files. A request that waits for that work gets the same value as `code` in its error
+    /// response.
     OperationErrorCode {
         NotFound = "not_found",
         AgentRefused = "agent_refused",
@@ -121,7 +127,10 @@ open_enum! {
 }
 
 open_enum! {
-    /// The state of an operation on volumes.
+    /// The state of an operation on volumes. An operation is background work that restores volumes
+    /// from a backup or an uploaded file, removes them, or recovers their missing data. `stopping`:
+    /// the operation has failed or was cancelled, and waits until the node's agent has stopped the
+    /// work.
     OperationState {
         Running = "running",
         /// The operation has failed or was cancelled, and waits for its agent to stop.

@@ -7,8 +7,8 @@ use crate::open_enum::open_enum;
 use crate::time::Time;
 use crate::volume_operation::OperationRow;
 
-/// A request to recover volumes whose data is missing, from backups or from outdated copies that
-/// are left on nodes.
+/// A request to recover volumes whose data is missing. The data comes from backups, or from
+/// outdated copies that earlier moves have left on nodes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RecoverVolumes {
@@ -34,14 +34,14 @@ pub struct RecoverVolumes {
     /// if it would start any recovery other than those in the list.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shown: Option<Vec<RecoveredVolume>>,
-    /// Whether to recover only the volumes that are listed in `shown`, and ignore other missing
-    /// volumes. Use this to carry out a large plan in several requests, as the dry run's `batches`
-    /// describes.
+    /// Whether to recover only the volumes that the field `shown` lists, and ignore other missing
+    /// volumes. Use this to split a large plan into several requests. The field `batches` in the
+    /// response to a dry run says how to split it.
     pub only_shown: bool,
 }
 
-/// The plan for recovering volumes whose data is missing, and the background operations that carry
-/// it out.
+/// The response to a request to recover volumes whose data is missing. It has the plan for the
+/// recovery, and the background operations that carry out the plan.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VolumeRecovery {
     /// The missing volumes.
@@ -51,7 +51,9 @@ pub struct VolumeRecovery {
     /// send each group of volumes as `shown`, with `only_shown` set, after the operations of the
     /// previous request have ended.
     pub batches: Vec<usize>,
-    /// Whether the plan is known to recover all of the missing volumes.
+    /// Whether the plan covers every missing volume. This does not mean that the recovery has
+    /// ended. False if a volume is left out, or if an unreadable backup repository may have further
+    /// volumes. Also false if the record of one of the plan's operations is not available.
     pub complete: bool,
     /// Warnings to read before starting the recovery.
     pub warnings: Vec<String>,
@@ -60,8 +62,9 @@ pub struct VolumeRecovery {
     pub operations: Vec<OperationRow>,
 }
 
-/// A volume whose data is missing, with the plan for recovering it from a backup or from an
-/// outdated copy on a node.
+/// A volume whose data is missing, in the plan for recovering volumes. The data is recovered from a
+/// backup, or from an outdated copy on a node. The plan is part of a response, and can be sent back
+/// in a request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RecoveredVolume {
     /// The volume's name.
@@ -97,9 +100,10 @@ pub struct RecoveredVolume {
 }
 
 open_enum! {
-    /// What the plan of a recovery does with a volume whose data is missing. `planned`: it recovers
-    /// the volume. `running`: an earlier recovery is doing that already. `no_source`: no backup or
-    /// node has the data. `blocked`: something has to be repaired or decided first.
+    /// What the plan for recovering volumes does with one volume whose data is missing. `planned`:
+    /// the plan recovers the volume. `running`: an earlier recovery is doing that already.
+    /// `no_source`: no backup or node has the data. `blocked`: something has to be repaired or
+    /// decided first.
     RecoveredVolumeState {
         Planned = "planned",
         /// An earlier recovery is bringing it back.

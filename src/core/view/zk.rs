@@ -9,7 +9,9 @@ use super::next_step::NextStep;
 use super::open_enum::open_enum;
 use super::time::Time;
 
-/// The stat of a znode. Zxids and session IDs are hexadecimal, for example `0x1f`.
+/// The metadata of a znode, in a response. ZooKeeper calls it the stat. A znode is a node in the
+/// ZooKeeper tree that orch serves. A zxid is the ID of a ZooKeeper transaction. Zxids and session
+/// IDs are hexadecimal, for example `0x1f`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkStat {
     /// The kind of the znode.
@@ -43,7 +45,8 @@ pub struct ZkStat {
 }
 
 open_enum! {
-    /// The kind of a znode, which decides when it is deleted.
+    /// The kind of a znode, which decides when the znode is deleted. A znode is a node in the
+    /// ZooKeeper tree that orch serves.
     ZnodeKind {
         Persistent = "persistent",
         Ephemeral = "ephemeral",
@@ -52,7 +55,8 @@ open_enum! {
     }
 }
 
-/// An ACL entry: the permissions of an identity.
+/// One entry in the access control list (ACL) of a ZooKeeper znode, in a response. The entry gives
+/// permissions to one identity.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkAcl {
     /// The permissions as letters: c(reate), d(elete), r(ead), w(rite), a(dmin).
@@ -63,31 +67,34 @@ pub struct ZkAcl {
     pub id: String,
 }
 
-/// A znode.
+/// A response with a znode's data and metadata. A znode is a node in the ZooKeeper tree that orch
+/// serves.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkNode {
     /// The znode's path.
     pub path: String,
     /// The znode's data in Base64; null if it has none, which differs from empty data.
     pub data: Option<String>,
-    /// The znode's stat.
+    /// The znode's metadata, such as its version and its times.
     pub stat: ZkStat,
     /// The znode's ACL.
     pub acl: Vec<ZkAcl>,
 }
 
-/// A child in a list.
+/// One child znode, in a response that lists the children of a znode. A znode is a node in the
+/// ZooKeeper tree that orch serves.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkChild {
     /// The child's name.
     pub name: String,
     /// The child's path.
     pub path: String,
-    /// The child's stat.
+    /// The child znode's metadata, such as its version and its times.
     pub stat: ZkStat,
 }
 
-/// The result of writing a znode.
+/// The response to a request to write a znode's data. A znode is a node in the ZooKeeper tree that
+/// orch serves.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkWritten {
     /// The znode's path.
@@ -100,19 +107,21 @@ pub struct ZkWritten {
     pub zxid: String,
 }
 
-/// The result of deleting znodes.
+/// The response to a request to delete znodes. A znode is a node in the ZooKeeper tree that orch
+/// serves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkRemoved {
     /// The number of deleted znodes.
     pub nodes: u64,
 }
 
-/// A znode with the totals of its subtree.
+/// One znode with the totals of its subtree, in a response that lists a part of the tree. A znode
+/// is a node in the ZooKeeper tree that orch serves.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkTreeRow {
     /// The znode's path.
     pub path: String,
-    /// The znode's level below the topmost znode.
+    /// How many levels the znode is below the znode that the request names.
     pub depth: u32,
     /// The kind of the znode.
     pub kind: ZnodeKind,
@@ -126,7 +135,8 @@ pub struct ZkTreeRow {
     pub bytes_below: u64,
 }
 
-/// The upper levels of a znode tree.
+/// A response that lists a znode and the znodes below it, down to the requested depth. A znode is a
+/// node in the ZooKeeper tree that orch serves.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkTree {
     /// The znodes, parents first.
@@ -135,7 +145,8 @@ pub struct ZkTree {
     pub cut: bool,
 }
 
-/// A summary of all znodes.
+/// A response with totals for the whole ZooKeeper tree that orch serves. A node of that tree is
+/// called a znode.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkSummary {
     /// The newest zxid.
@@ -162,14 +173,15 @@ pub struct ZkSummary {
     pub position: u64,
 }
 
-/// A session of a ZooKeeper client.
+/// The session of a ZooKeeper client, in a response. orch serves such clients in place of
+/// ZooKeeper.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkSession {
     /// The session's ID, for example `0x1f`.
     pub id: String,
-    /// The session's state. `waiting`: it was imported from a ZooKeeper ensemble, and its client
-    /// has not reconnected to orch yet. `revoked`: restoring a snapshot has ended it, which its
-    /// client may not know yet.
+    /// The session's state. `waiting`: the session was imported from a ZooKeeper ensemble, and its
+    /// client has not reconnected to orch yet. `revoked`: restoring a snapshot of the cluster's
+    /// state has ended the session, and its client may not know that yet.
     pub state: ZkSessionState,
     /// The session's timeout in milliseconds.
     pub timeout_ms: i32,
@@ -179,16 +191,16 @@ pub struct ZkSession {
     pub time_left_ms: Option<u64>,
     /// The number of the session's ephemeral znodes.
     pub ephemerals: u64,
-    /// The paths of the session's first ten ephemeral znodes; long paths are shortened. For a
-    /// session in the state `revoked`, these are instead the parent znodes below which no ephemeral
-    /// znode can be created while it has that state.
+    /// The paths of the session's first ten ephemeral znodes; long paths are shortened. A session
+    /// in the state `revoked` lists parent znodes instead. No ephemeral znode can be created below
+    /// those parents while the session has that state.
     pub ephemeral_paths: Vec<String>,
 }
 
 open_enum! {
-    /// The state of a ZooKeeper session. `waiting`: it was imported from a ZooKeeper ensemble, and
-    /// its client has not reconnected to orch yet. `revoked`: restoring a snapshot has ended it,
-    /// which its client may not know yet.
+    /// The state of a ZooKeeper client's session. `waiting`: the session was imported from a
+    /// ZooKeeper ensemble, and its client has not reconnected to orch yet. `revoked`: restoring a
+    /// snapshot of the cluster's state has ended the session, and its client may not know that yet.
     ZkSessionState {
         Active = "active",
         /// It was imported, and its client has not reconnected yet.
@@ -200,8 +212,9 @@ open_enum! {
     }
 }
 
-/// The status of the client sessions that an import or a migration has taken over from a ZooKeeper
-/// ensemble.
+/// A part of the response about an import from a ZooKeeper ensemble. The import has taken over the
+/// sessions of the ensemble's clients. This part shows how many of those clients have reconnected
+/// to orch.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkClients {
     /// The number of sessions.
@@ -212,14 +225,16 @@ pub struct ZkClients {
     pub waiting: u64,
     /// The number of sessions that have expired without reconnecting.
     pub expired: u64,
-    /// The number of sessions that were ended before they reconnected, by an operator or a restore.
+    /// The number of sessions that were ended before their clients reconnected. An operator ended
+    /// them, or restoring a snapshot of the cluster's state did.
     pub ended: u64,
     /// Sessions whose clients have not reconnected: the first ten that still can, and the first ten
     /// that have expired.
     pub missing: Vec<ZkSession>,
 }
 
-/// A warning about ZooKeeper's clients that needs an operator.
+/// A warning about orch's ZooKeeper service, in a response. It reports a migration from ZooKeeper,
+/// or client sessions, that need an operator.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkWarning {
     /// The subject of the warning: `migration NAME` or `revoked sessions`.
@@ -230,7 +245,8 @@ pub struct ZkWarning {
     pub next_step: NextStep,
 }
 
-/// A change of a znode.
+/// One change of a znode, in the stream that answers a request to watch znodes. A znode is a node
+/// in the ZooKeeper tree that orch serves.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkChange {
     /// The position of this change in the log of znode changes. Pass it as `?since=` to continue
@@ -244,8 +260,8 @@ pub struct ZkChange {
     pub zxid: String,
 }
 
-/// A client port that was found open on the ZooKeeper ensemble from which a migration copies, so
-/// that clients could still connect there.
+/// An open client port of a ZooKeeper ensemble, in a response about a migration from that ensemble
+/// to orch. While the port is open, clients can still connect to the ensemble.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkPortSeen {
     /// The port's address, as `host:port`.
@@ -256,7 +272,8 @@ pub struct ZkPortSeen {
     pub at: Time,
 }
 
-/// A server of the ZooKeeper ensemble from which an import or a migration copies data to orch.
+/// One server of a ZooKeeper ensemble, in a response about an import. The import copies data from
+/// that ensemble to orch.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkMember {
     /// The server's ID.
@@ -268,9 +285,10 @@ pub struct ZkMember {
     pub client: Option<String>,
 }
 
-/// An import of znodes from ZooKeeper (the source) into a separate tree in orch (the copy). A live
-/// migration is an import that keeps following the source ensemble until the cutover: the moment
-/// when the copy replaces the tree that orch serves, and clients switch to orch.
+/// A response that describes an import of znodes from ZooKeeper. The ZooKeeper side is called the
+/// source. The import builds a separate tree in orch, called the copy. A live migration is an
+/// import that keeps following the source until the cutover. At the cutover, the copy replaces the
+/// tree that orch serves, and clients switch to orch.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkImportRow {
     /// The import's name.
@@ -283,7 +301,7 @@ pub struct ZkImportRow {
     pub phase: MigrationPhase,
     /// The reason why the import was stopped or aborted.
     pub reason: String,
-    /// A stable code for `reason`, if it has one.
+    /// A stable, machine-readable code for why the import was stopped or aborted, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
     /// A counter that increases whenever the import starts over with a new copy.
@@ -302,7 +320,7 @@ pub struct ZkImportRow {
     pub next_chunk: u64,
     /// The newest zxid of the copy.
     pub zxid: String,
-    /// The digest (ZooKeeper's checksum of a tree) of the copy.
+    /// The digest of the copy. A digest is ZooKeeper's checksum of a tree.
     pub digest: String,
     /// The digest of the copy as ZooKeeper servers compute it if their character set is ASCII.
     pub digest_ascii: String,
@@ -326,12 +344,13 @@ pub struct ZkImportRow {
     pub unknown_acls: u64,
     /// Number of transactions applied to the copy.
     pub transactions: u64,
-    /// The number of transactions that were verified: after each, the copy had the same digest
-    /// (checksum of the tree) as the source.
+    /// The number of verified transactions. A transaction is verified if the copy and the source
+    /// have the same digest after it. A digest is ZooKeeper's checksum of a tree.
     pub proven: u64,
-    /// Number of transactions with a digest mismatch.
+    /// The number of transactions after which the checksums of the copy and of the source differed.
     pub mismatches: u64,
-    /// The zxid of the first unverified transaction.
+    /// The zxid of the first transaction after which the copy could not be verified against the
+    /// source.
     pub unverified_since: Option<String>,
     /// The zxid at which the copy was last verified by comparing it with a second, fresh copy of
     /// the source.
@@ -365,7 +384,8 @@ pub struct ZkImportRow {
     /// serves the imported tree to clients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clients: Option<ZkClients>,
-    /// The znodes that were merged; only in the response to the step `merge`.
+    /// The totals of the znodes that were added from the copy to the tree that orch serves. Only in
+    /// the response to a request with the step `merge`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub merged: Option<ZkMerged>,
 }
@@ -373,8 +393,8 @@ pub struct ZkImportRow {
 open_enum! {
     /// The phase of an import or a live migration of ZooKeeper data to orch. `following`: orch
     /// applies the ensemble's new transactions as they happen. `cut_over`: the copied tree has
-    /// replaced the one that orch serves to clients. `rolled_back`: clients have returned to the
-    /// ensemble.
+    /// replaced the one that orch serves to clients. `stopped`: an operator has to solve a problem.
+    /// `finished`: clients stay on orch. `rolled_back`: clients have returned to the ensemble.
     MigrationPhase {
         Copying = "copying",
         CatchingUp = "catching_up",
@@ -387,7 +407,8 @@ open_enum! {
     }
 }
 
-/// The znodes that were merged from an import into the tree that orch serves to ZooKeeper clients.
+/// A part of the response to merging an import from ZooKeeper. Merging adds the imported znodes to
+/// the tree that orch serves to ZooKeeper clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkMerged {
     /// The number of merged znodes.
@@ -396,9 +417,10 @@ pub struct ZkMerged {
     pub bytes: u64,
 }
 
-/// A request that advances an import of znodes from ZooKeeper (the source) into a separate tree in
-/// orch (the copy). The field `step` selects the action. The cutover is the moment when the copy
-/// replaces the tree that orch serves to clients.
+/// A request that starts, advances or ends an import of znodes from ZooKeeper. The field `step`
+/// selects the action. The ZooKeeper side is called the source. The import builds a separate tree
+/// in orch, called the copy. At the cutover, the copy replaces the tree that orch serves to
+/// clients. Alternatively, a merge adds the copy's znodes to that tree.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "step", rename_all = "snake_case", deny_unknown_fields)]
 pub enum ZkStep {
@@ -415,7 +437,7 @@ pub enum ZkStep {
     },
     /// Discards what was copied so far, and starts a new copy.
     Anew {
-        /// The import's current `generation`, a counter that increases whenever the import starts
+        /// The import's current `generation`. That counter increases whenever the import starts
         /// over. The step is refused if the import has another value.
         generation: u64,
         /// The reason; may be empty.
@@ -424,7 +446,7 @@ pub enum ZkStep {
     },
     /// Reports that all of the source's data has been uploaded to the import.
     Copied {
-        /// The import's current `generation`, a counter that increases whenever the import starts
+        /// The import's current `generation`. That counter increases whenever the import starts
         /// over. The step is refused if the import has another value.
         generation: u64,
         /// The newest zxid that the copy certainly contains, for example `0x1f`.
@@ -432,22 +454,23 @@ pub enum ZkStep {
         /// Whether the copy may contain some transactions that are newer than `zxid`.
         fuzzy: bool,
     },
-    /// Reports that the copy is consistent now: all transactions that ran in the source while it
-    /// was being read, and that the copy may have contained only in part, have been sent.
+    /// Reports that the copy is consistent now. The source may have changed while it was being
+    /// read. All transactions from that time have now been sent. From here on, the checksums of the
+    /// copy and of the source must match.
     Exact {
-        /// The import's current `generation`, a counter that increases whenever the import starts
+        /// The import's current `generation`. That counter increases whenever the import starts
         /// over. The step is refused if the import has another value.
         generation: u64,
     },
-    /// Requests that the copy is verified by comparing it with a second, fresh copy of the source,
-    /// including ACLs and sessions.
+    /// Requests a verification of the copy. The copy is compared with a second, fresh copy of the
+    /// source, including ACLs and sessions.
     Compare,
     /// The cutover: the copy replaces the tree that clients see.
     CutOver {
-        /// The zxid that must be the newest of the copy, for example `0x1f`.
+        /// The zxid that the copy's newest transaction must have, for example `0x1f`.
         at: String,
-        /// The import's field `attempt`, which counts cancelled cutovers, as the caller last read
-        /// it. The step applies only if no cutover has been cancelled since.
+        /// The value of the import's field `attempt` that the caller last read. That field counts
+        /// cancelled cutovers. The step applies only if no cutover has been cancelled since.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         attempt: Option<u64>,
         /// Extra time for sessions to reconnect, in milliseconds [default: 60000].
@@ -464,8 +487,8 @@ pub enum ZkStep {
         /// The machine that saw the ports open.
         from: String,
     },
-    /// Records settings of the source ensemble. They replace those that were recorded earlier with
-    /// the same value of `observed`.
+    /// Records settings of the source ensemble. Settings read from its servers and settings from
+    /// its `zoo.cfg` are kept as two sets. The request replaces one of these sets.
     SourceSettings {
         /// The values of the settings, by key.
         settings: BTreeMap<String, String>,
@@ -476,16 +499,19 @@ pub enum ZkStep {
     },
     /// Merges the copy, or a part of it, into the tree that clients see.
     Merge {
-        /// The import's current `generation`, a counter that increases whenever the import starts
+        /// The import's current `generation`. That counter increases whenever the import starts
         /// over. The step is refused if the import has another value.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         generation: Option<u64>,
-        /// The target path; missing parents are created. At `/` the root keeps its own data and
-        /// ACL, unless the whole tree is merged.
+        /// The path in the served tree at which the copied znodes are added. Missing parents are
+        /// created. If the path is `/`, the root keeps its own data and ACL, unless the whole copy
+        /// is merged.
         at: String,
         /// The path of the subtree of the copy that is merged.
         only: String,
-        /// The action for existing znodes: `refuse`, `keep`, `overwrite` or `replace`.
+        /// What to do with znodes that already exist at the target. `refuse`: refuse the merge.
+        /// `keep`: leave them unchanged. `overwrite`: replace their data and ACLs. `replace`: first
+        /// remove everything at the target.
         existing: String,
     },
     /// Finishes a migration: clients stay on orch.
@@ -497,7 +523,7 @@ pub enum ZkStep {
     Abort {
         /// The reason.
         reason: String,
-        /// The import's current `generation`, a counter that increases whenever the import starts
+        /// The import's current `generation`. That counter increases whenever the import starts
         /// over. The step is refused if the import has another value.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         generation: Option<u64>,

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The servers of the cluster with their ZooKeeper endpoints: the ports on which they serve
-/// ZooKeeper clients.
+/// A response that lists the cluster's servers with their ZooKeeper endpoints. A ZooKeeper endpoint
+/// is the port on which an orch server serves ZooKeeper clients.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkServers {
     /// The version of the Raft log's data format that the cluster uses.
@@ -16,7 +16,8 @@ pub struct ZkServers {
     pub servers: Vec<ZkServer>,
 }
 
-/// An orch server with its ZooKeeper endpoint: the port on which it serves ZooKeeper clients.
+/// One orch server with its ZooKeeper endpoint, in a response. The endpoint is the port on which
+/// the server serves ZooKeeper clients.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkServer {
     /// The server's name.
@@ -30,8 +31,9 @@ pub struct ZkServer {
     pub settings: Option<ZkSettings>,
 }
 
-/// The settings with which an orch server serves ZooKeeper clients (its ZooKeeper endpoint),
-/// without secrets. Each field corresponds to the server's flag `--zk-…` of the same name.
+/// The settings of an orch server's ZooKeeper endpoint, in a response. The endpoint is the port on
+/// which the server serves ZooKeeper clients. Each field corresponds to the server's flag `--zk-…`
+/// of the same name. Secrets are left out.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct ZkSettings {
@@ -52,7 +54,7 @@ pub struct ZkSettings {
     /// ZooKeeper's four-letter admin commands, such as `srvr`, that the endpoint answers; `*`
     /// stands for all.
     pub four_letter_words: BTreeSet<String>,
-    /// Whether there is a super user.
+    /// Whether a ZooKeeper super user is configured. No ACL restricts that user.
     pub super_digest: bool,
     /// The hash algorithm of passwords in ACLs.
     pub digest_algorithm: String,
@@ -60,8 +62,8 @@ pub struct ZkSettings {
     pub sasl_users: Option<BTreeSet<String>>,
     /// The SASL users that no ACL restricts.
     pub sasl_super: BTreeSet<String>,
-    /// The authentication schemes with one of which each client must authenticate; empty if
-    /// authentication is not required.
+    /// The authentication schemes that are required of clients. Each client must authenticate with
+    /// one of them. Empty if authentication is not required.
     pub require_auth: BTreeSet<String>,
     /// Whether ACLs are ignored.
     pub skip_acl: bool,
@@ -69,9 +71,9 @@ pub struct ZkSettings {
     pub extended_types: bool,
     /// Whether hard limits of quotas are enforced.
     pub enforce_quota: bool,
-    /// Whether the super user may change the server list.
+    /// Whether the super user may change the list of servers with ZooKeeper's `reconfig` command.
     pub reconfig: bool,
-    /// Whether clients can read without a leader.
+    /// Whether ZooKeeper clients can still read while the cluster has no leader.
     pub read_only: bool,
 }
 
@@ -101,7 +103,8 @@ impl Default for ZkSettings {
     }
 }
 
-/// The settings and contents of the ZooKeeper ensemble from which a migration copies data to orch.
+/// A response with the settings and contents of a ZooKeeper ensemble. A migration copies that
+/// ensemble's data to orch.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkSource {
     /// The settings that were recorded from the ensemble's `zoo.cfg`.
@@ -113,8 +116,8 @@ pub struct ZkSource {
     pub contents: Option<ZkContents>,
 }
 
-/// The properties of the data copied from a ZooKeeper ensemble that the ZooKeeper settings of
-/// orch's servers must support.
+/// Properties of the data that was copied from a ZooKeeper ensemble, in a response. The ZooKeeper
+/// settings of orch's servers must support these properties.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkContents {
     /// The number of sessions.
@@ -139,6 +142,6 @@ pub struct ZkContents {
     /// The different lengths of the password hashes in ACLs of the scheme `digest`. A length
     /// indicates the hash algorithm.
     pub hash_lengths: BTreeSet<usize>,
-    /// Whether `/zookeeper/config` has addresses for clients.
+    /// Whether the ensemble's znode `/zookeeper/config` lists addresses to which clients connect.
     pub lists_client_addresses: bool,
 }
