@@ -12,7 +12,7 @@ pub struct TokenRow {
     /// any token get its permissions.
     pub name: String,
     /// The token's role: `viewer`, `operator`, `developer` or `admin`. Absent if the token was
-    /// created without a role, only with the single permissions in `allow`.
+    /// created without a role, and was given only individual permissions such as `exec:job`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<String>,
     /// The only project where the token is valid; absent: the whole cluster.
@@ -133,7 +133,7 @@ pub struct AuthorityRow {
     pub signs: bool,
     /// The time when the authority was created.
     pub created_at: Time,
-    /// The time until which a replaced authority is still trusted.
+    /// If a new authority has replaced this one, the time until which this one is still trusted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trusted_until: Option<Time>,
     /// The authority's certificate in PEM format.
@@ -154,8 +154,8 @@ pub struct RotateRequest {
 /// The response that reports the identity and the permissions of the API's caller.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Whoami {
-    /// The name of the caller's token, or `everybody` if the request had no token, or another
-    /// identity, such as the logged-in user `user:sso/ann`.
+    /// The caller's name. Usually this is the name of its API token. It is `everybody` if the
+    /// request had no token. For a logged-in user, it is for example `user:sso/ann`.
     pub name: String,
     /// The caller's role.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -177,8 +177,8 @@ pub struct Whoami {
     /// the project's name.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub permissions_in: std::collections::BTreeMap<String, Vec<String>>,
-    /// The groups of the logged-in user, written as role bindings name them, for example
-    /// `group:sso/ops`.
+    /// The groups to which the logged-in user belongs, for example `group:sso/ops`. Use this form
+    /// of the name to give a role to a group.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<String>,
     /// The role bindings that apply to the caller, each in words. A role binding gives a role to a

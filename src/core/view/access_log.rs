@@ -26,18 +26,20 @@ pub struct ReadAccessLog {
     /// Only lines that match this regular expression. The line limit `tail` then counts only
     /// matching lines.
     pub grep: Option<String>,
-    /// Whether to ignore case in `grep`.
+    /// Whether the regular expression in the parameter `grep` ignores case.
     pub ignore_case: bool,
     /// Only lines whose fields meet these conditions, with commas between them, for example
     /// `status>=500,method!=GET`. Operators: `=`, `!=`, `<`, `<=`, `>`, `>=`.
     pub r#where: Option<String>,
-    /// The positions after which to continue, to resume after a disconnect. For each proxy, give
-    /// the `offset` of the last line that you received from it, for example `p1=512,p2=0`.
+    /// Where to resume reading after a disconnect, for example `p1=512,p2=0`. Each pair has a
+    /// proxy's name and a position in that proxy's log. Take the position from the field `offset`
+    /// of the last line that you received from the proxy.
     pub after: Option<String>,
 }
 
-/// One message of a stream of access logs. It has a log line, a notice or an error. While the
-/// stream is followed, a message may also have only the position that was reached in a proxy's log.
+/// One message of a stream of access logs. It has a log line, a notice or an error. If the request
+/// keeps the stream open with `follow`, a message may also just report how far a proxy's log has
+/// been read.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub struct AccessLogLine {
     /// The time when the request ended.

@@ -30,7 +30,8 @@ pub struct AdoptTask {
     /// address or host name.
     pub host: String,
     /// The host ports that Mesos gave the task, in the order in which the job file lists its ports.
-    /// Where the container itself publishes a port, that port is used instead.
+    /// If the container already publishes one of the job's ports on the host, orch uses that host
+    /// port instead of the one given here.
     #[serde(default)]
     pub ports: Vec<u16>,
 }

@@ -33,7 +33,8 @@ pub struct AdviceQuery {
 pub struct AdviceReport {
     /// The result in one sentence.
     pub summary: String,
-    /// The findings, ordered by project and job.
+    /// The findings, ordered by project and job. A finding is, for example, that a task reserves
+    /// much more memory than it uses.
     pub advice: Vec<AdviceRow>,
     /// The recommended changes of CPU and memory, one for each job.
     pub changes: Vec<AdvisedChange>,
@@ -42,8 +43,8 @@ pub struct AdviceReport {
     pub monthly_saving: Option<f64>,
     /// The currency of the amounts of money, for example `EUR`.
     pub currency: String,
-    /// The reasons why measurements are missing. While any are missing, the advice does not propose
-    /// to lower a reservation.
+    /// The reasons why some measurements of resource usage are missing. While any are missing, orch
+    /// does not advise any job to reserve less.
     pub gaps: Vec<String>,
 }
 
@@ -178,7 +179,8 @@ pub struct ComparedProject {
     pub days: f64,
     /// The resources that the project reserved and used over all compared days, and their cost.
     pub total: Hours,
-    /// The reserved and used resources and their cost for each 24 hours, oldest first.
+    /// The project's reserved and used resources and their cost, with one entry for each period of
+    /// 24 hours, oldest first.
     pub daily: Vec<Hours>,
     /// The core hours that were reserved and not used.
     pub core_hours_wasted: f64,

@@ -49,7 +49,8 @@ pub struct AlertRow {
     /// The ID of the silence that matches the alert, if there is one. A silence mutes the
     /// notifications of matching alerts for some time.
     pub silence: Option<u64>,
-    /// The reason why the alert's notifications are held back; empty if they are not.
+    /// The reason why no notifications are sent for the alert at present, for example that it is
+    /// silenced. Empty if nothing holds the notifications back.
     pub suppressed: String,
 }
 
@@ -166,13 +167,13 @@ pub struct RuleFileReport {
     pub project: Option<String>,
     /// The number of rules in the file.
     pub rules: u64,
-    /// Warnings about the file, for example about metrics that have no series.
+    /// Warnings about the file, for example that a rule reads a metric for which there is no data.
     pub warnings: Vec<String>,
     /// The alerts that would have fired in the tested period. Filled only when the file is tested,
     /// not when it is stored.
     pub alerts: Vec<AlertRow>,
-    /// The number of further alerts that would have fired, but are left out of the list `alerts`.
-    /// Counted only when the file is tested.
+    /// The number of alerts that would have fired in the tested period, but that this response does
+    /// not list. Counted only when the file is tested.
     pub more: u64,
     /// The reasons why rules of the file could not be evaluated. Filled only when the file is
     /// tested, not when it is stored.
@@ -203,7 +204,8 @@ pub struct ListAlerts {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct RuleOwnerQuery {
-    /// The project [default: the whole cluster, or the caller's only project].
+    /// The project to which the rules belong. If this is absent, they belong to the whole cluster,
+    /// unless the caller is limited to one project. Then they belong to that project.
     pub project: Option<String>,
 }
 
@@ -213,7 +215,8 @@ pub struct RuleOwnerQuery {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct RuleTestQuery {
-    /// The project [default: the whole cluster, or the caller's only project].
+    /// The project to which the rules belong. If this is absent, they belong to the whole cluster,
+    /// unless the caller is limited to one project. Then they belong to that project.
     pub project: Option<String>,
     /// The start of the past period against which the rules are tested, in RFC 3339 [default: a day
     /// ago].

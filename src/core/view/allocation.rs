@@ -54,9 +54,9 @@ pub struct AllocationRow {
     pub checks: Vec<CheckRow>,
     /// The container ID of the allocation's first task, or `pid:N` for a process.
     pub container_id: Option<String>,
-    /// The host port of each port that the job file names, by port name. If the allocation is only
-    /// on cluster networks, these are the ports in the container. A cluster network is an overlay
-    /// network across nodes.
+    /// The port numbers at which the allocation is reached, by the port's name in the job file.
+    /// Usually these are ports of the node. If the allocation is attached only to cluster networks
+    /// (overlay networks across nodes), they are the ports inside the container.
     pub ports: BTreeMap<String, u16>,
     /// The node's address, at which the allocation's ports are published.
     pub address: Option<String>,
@@ -64,15 +64,15 @@ pub struct AllocationRow {
     /// nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network_address: Option<String>,
-    /// For each port that is reached at an address other than the node's, that address, by port
-    /// name.
+    /// The addresses of those ports that are not reached at the node's address. Each key is a
+    /// port's name, and its value is the address at which that port is reached.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub port_addresses: BTreeMap<String, String>,
     /// The total restarts of all tasks of the allocation.
     pub restarts: u32,
-    /// How often the replica was restarted or rescheduled in this version of the job. The count
-    /// includes the replica's earlier allocations, whereas `restarts` counts only this allocation.
-    /// Absent if both counts are equal, or if the allocation has ended.
+    /// How often the replica was restarted or rescheduled in this version of the job, including in
+    /// its earlier allocations. Absent if the number is the same as the restarts of this allocation
+    /// alone, or if the allocation has ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replica_restarts: Option<u32>,
     /// The time when the last of the allocation's tasks started; absent until all have.
@@ -81,7 +81,8 @@ pub struct AllocationRow {
     pub created_at: Option<Time>,
     /// The allocation's current activity or error, or why it is not placed; may be empty.
     pub message: String,
-    /// A stable, machine-readable code for the text in `message`, if there is one.
+    /// A stable, machine-readable code for the allocation's current activity or error, or for why
+    /// it is not placed. The field `message` says the same in words. Not every message has a code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
 }
@@ -241,10 +242,11 @@ pub struct NoteRow {
     pub reason_code: Option<String>,
 }
 
-/// A line of a task's output, in the response to a request for logs. Each is sent as one line of
-/// `application/x-ndjson`. If an allocation's output can't be read completely, the last line has
-/// `error` instead of text. The servers keep the last lines of logs that no longer exist. They send
-/// those lines without `at` and `stream`, before the line with `error`.
+/// One entry in the response to a request for logs, sent as one line of `application/x-ndjson`.
+/// Usually it is a line of a task's output. It can also be a notice in the field `note`, or an
+/// error in the field `error`. If an allocation's output can't be read completely, its last entry
+/// is an error. When a log no longer exists, the servers still keep its last lines. They send those
+/// lines before the error, without a timestamp or stream name.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub struct LogLine {
     /// The line's timestamp: RFC 3339 with nanoseconds.
@@ -289,8 +291,8 @@ pub struct LogLine {
     /// occurs only if the request asked for context lines with `before` or `after`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub gap: bool,
-    /// Which lines were left out of the result: `earlier` or `later` ones. Present only on a line
-    /// that has a notice in `note` instead of output.
+    /// In a notice that the result is incomplete, which lines were left out: those `earlier` or
+    /// those `later` than the returned lines. Absent on lines of output.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub omitted: Option<String>,
     /// Whether the requested output no longer exists, so that repeating the request does not help.

@@ -17,7 +17,7 @@ pub struct AnomalyQuery {
     pub project: Option<String>,
     /// Only this job.
     pub job: Option<String>,
-    /// Only anomalies that had not ended before this time (RFC 3339).
+    /// Only anomalies that were ongoing at this time or later (RFC 3339).
     pub since: Option<String>,
     /// Only anomalies that had started by this time (RFC 3339).
     pub until: Option<String>,
@@ -55,7 +55,7 @@ pub struct AnomalyRow {
     pub expected_low: f64,
     /// The highest value that was expected when the anomaly was detected.
     pub expected_high: f64,
-    /// Whether the measured `value` and the expected range are averages over an hour.
+    /// Whether the anomaly's measured value and its expected range are averages over an hour.
     pub hourly_average: bool,
     /// The start of the first measurement outside the range.
     pub started_at: Time,

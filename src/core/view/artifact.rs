@@ -21,7 +21,7 @@ pub struct ArtifactSet {
     pub cell: Option<u32>,
     /// The stored files and symbolic links, by path.
     pub files: Vec<ArtifactFile>,
-    /// Whether there are more files than `files` lists. A download of the artifacts as a tar
+    /// Whether this entry lists only some of the step's files. A download of the artifacts as a tar
     /// archive has all of them.
     pub truncated: bool,
     /// The reason why the files can't be listed. Either the files are lost, or the servers that

@@ -20,11 +20,11 @@ pub struct AuditRow {
     pub at: Time,
     /// The server that wrote the row.
     pub server: String,
-    /// The kind of the row. `request` records a request to the REST API, and `call` a gRPC call by
-    /// a server, agent or proxy. The others are about the log itself: `file` begins each log file,
-    /// `torn` follows a row that was being written when the server was killed, `lost` follows rows
-    /// that could not be written or were cut off, and `altered` reports that another program has
-    /// moved, removed or changed a log file.
+    /// The kind of the row. `request` records a request to the REST API. `call` records a gRPC call
+    /// by a server, agent or proxy. The other kinds are about the audit log itself. `file` begins
+    /// each log file. `torn` follows a row that was being written when the server was killed.
+    /// `lost` follows rows that could not be written or were cut off. `altered` reports that
+    /// another program has moved, removed or changed a log file.
     pub kind: AuditRowKind,
     /// The caller: the name of its API token, `everybody` for a request without a token, or a
     /// server, agent or proxy, for example `agent n1`. Absent if no valid token or certificate was
@@ -34,7 +34,8 @@ pub struct AuditRow {
     /// The address that the request came from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,
-    /// Method and path with its query, or the gRPC method. Values that could be secret are left out.
+    /// The request's HTTP method and path with its query, or its gRPC method. Values that could be
+    /// secret are left out.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub what: String,
     /// The HTTP status of the response. For a gRPC call, the HTTP status that corresponds to its
@@ -50,22 +51,23 @@ pub struct AuditRow {
     /// The jobs that the request changed, with their new versions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub jobs: Vec<AuditedJob>,
-    /// What the request changed or tried to change, as named values: for example the `role`,
-    /// `subject` and `project` of a role binding. This never includes the value of a secret or
-    /// variable.
+    /// What the request changed or tried to change, as named values. For example, a request that
+    /// grants a role has the values `role`, `subject` (who gets the role) and `project`. The value
+    /// of a secret or variable is never included.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub details: BTreeMap<String, Value>,
-    /// The index that identifies the change which the request made. Usually this is the index of
-    /// the last Raft log entry that the request wrote. For a write of a variable, it is the index
-    /// of that write. For a server, agent or proxy that joins the cluster, it is the index of its
-    /// admission.
+    /// The sequence number of the change that the request made to the cluster's state. Usually this
+    /// is the index of the last Raft log entry that the request wrote. If the request wrote a
+    /// variable, it is the index of that write. If a server, agent or proxy joined the cluster, it
+    /// is the index of the change that admitted it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub index: Option<u64>,
-    /// If this row summarizes several refused requests or lost rows, their number. Absent if the
-    /// row stands for only one.
+    /// The number of refused requests that this row summarizes, or the number of audit log rows
+    /// that it reports as lost. Absent if the number is 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub count: Option<u64>,
-    /// If this row summarizes several refused requests or lost rows, the time of the last of them.
+    /// One row can summarize several refused requests, or report that several rows of the audit log
+    /// were lost. In such a row, this is the time of the last of those requests or rows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<Time>,
     /// The hash of the last row of the previous log file. Present only in the row that begins a
@@ -153,8 +155,9 @@ pub struct ReadAudit {
     /// Only rows whose caller is the token, server, agent or proxy of this name, for example `ci`
     /// or `n1`.
     pub who: Option<String>,
-    /// Only rows with this text in the request, in a detail (`role=admin`), in the name of a changed
-    /// job, or in the error code.
+    /// Only rows that contain this text. It is searched for in the request's method and path, in
+    /// the names of the changed jobs, in the error code, and in the recorded details of the change,
+    /// such as `role=admin`.
     pub what: Option<String>,
     /// Only rows since this time (RFC 3339).
     pub since: Option<Time>,

@@ -20,11 +20,13 @@ pub struct AutoscaleStatus {
     /// The decision as a sentence: the number of replicas, the reason for that number, and any
     /// limit that prevents further scaling.
     pub sentence: String,
-    /// What has set the number of replicas. `submitted`: the job's submission. `load`: measured
-    /// load. `minimum`: the service's minimum. `schedule`: its scaling schedule. `forecast`:
-    /// predicted load. `idle`: the service had no requests. `requested`: the service had requests.
-    /// `pinned`: an operator fixed the number. `unpinned`: the fixed number no longer applies.
-    /// `stabilizing`: the autoscaler is waiting before it scales down.
+    /// The reason for the current number of replicas. `submitted`: the number was set when the job
+    /// was submitted. `load`: the measured load needs it. `minimum`: it is the service's minimum.
+    /// `schedule`: the service's scaling schedule asks for it. `forecast`: the predicted load needs
+    /// it. `idle`: the service had no requests, and needs no replica. `requested`: the service had
+    /// requests, so it needs at least one replica. `pinned`: an operator has fixed the number for
+    /// some time. `unpinned`: that time has ended. `stabilizing`: the autoscaler is waiting before
+    /// it scales down.
     pub cause: String,
     /// What keeps the service from the number of replicas that it needs. `max`: the service's
     /// maximum. `quota`: its project's quota. `unplaced`: replicas find no node. `no_measurements`:

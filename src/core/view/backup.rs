@@ -27,13 +27,14 @@ pub struct BackupSettings {
     pub cluster: bool,
     /// Whether to save the volumes of all projects.
     pub all_projects: bool,
-    /// The names of the volumes to save. A disposable volume is one that job files mark with
-    /// `disposable: true`, such as a cache [default: all named volumes, except disposable ones and
-    /// those of system jobs].
+    /// The names of the volumes to save. By default, all named volumes are saved, with two
+    /// exceptions: the volumes of system jobs, and volumes that a job file marks with
+    /// `disposable: true`, such as caches.
     pub volumes: Vec<String>,
     /// The time between runs [default: 1h for the cluster, 24h for volumes].
     pub every: Option<String>,
-    /// The times of runs as a cron pattern, instead of `every`.
+    /// The times at which the backup runs, as a cron pattern. This is an alternative to a fixed
+    /// interval in `every`.
     pub cron: Option<String>,
     /// The time zone of the schedule [default: UTC].
     pub zone: Option<String>,
@@ -42,15 +43,18 @@ pub struct BackupSettings {
     /// How many of the newest snapshots of each volume are kept, however old they are [default: 3].
     pub keep_last: Option<u32>,
     /// Keep the last snapshot of each week, for this many of the latest weeks that have a snapshot.
-    /// Needs log format 5, which a cluster uses once all its servers support it.
+    /// This needs the cluster's storage format 5. A cluster has that format once all its servers
+    /// run release 0.5 or later.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep_weekly: Option<u32>,
     /// Keep the last snapshot of each month, for this many of the latest months that have a
-    /// snapshot. Needs log format 5, which a cluster uses once all its servers support it.
+    /// snapshot. This needs the cluster's storage format 5. A cluster has that format once all its
+    /// servers run release 0.5 or later.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep_monthly: Option<u32>,
     /// Keep the last snapshot of each year, for this many of the latest years that have a snapshot.
-    /// Needs log format 5, which a cluster uses once all its servers support it.
+    /// This needs the cluster's storage format 5. A cluster has that format once all its servers
+    /// run release 0.5 or later.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep_yearly: Option<u32>,
     /// Shell commands by job name, for example to dump a database. Each command runs in every
@@ -67,7 +71,8 @@ pub struct BackupSettings {
     /// The names of the volumes that the backup does not save.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub exclude_volumes: Vec<String>,
-    /// How long each shell command in `before` may run [default: the `timeout` of the whole run].
+    /// The time limit for each shell command that runs before volumes are saved, such as a database
+    /// dump. The setting `before` lists those commands [default: the time limit of the whole run].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub before_timeout: Option<String>,
     /// How long a job may be paused while its volumes are copied. After that, the job resumes and
@@ -78,8 +83,8 @@ pub struct BackupSettings {
 }
 
 /// A request to add or replace a backup. A backup saves volumes, or the cluster's state, on a
-/// schedule. It stores them as snapshots in a restic repository. If an existing backup keeps its
-/// repository, credentials that are left out keep their stored values.
+/// schedule. It stores them as snapshots in a restic repository. When you replace a backup without
+/// changing its repository, you can leave out the credentials. The stored ones then stay in use.
 #[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PutBackup {
@@ -131,12 +136,12 @@ pub struct BackupRow {
     /// Warnings about what the backup does not protect.
     pub warnings: Vec<String>,
     /// The volumes in which a run has found much less data than in earlier snapshots, which
-    /// suggests a loss of data. Each also has a message in `warnings`.
+    /// suggests a loss of data. The backup's list `warnings` also reports each of them in words.
     #[serde(default)]
     pub losses: Vec<BackupLossRow>,
-    /// Warnings about the expiry of snapshots. They report that another cluster writes to the same
-    /// repository, or that old snapshots are kept until an operator accepts their expiry. Each is
-    /// in `warnings` too.
+    /// Warnings about the removal of old snapshots. A warning may say that another cluster writes
+    /// to the same repository, or that snapshots are not removed until an operator confirms that
+    /// they may expire. The backup's general list `warnings` includes these too.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub expiry_warnings: Vec<String>,
 }
@@ -163,9 +168,10 @@ pub struct BackupLossRow {
 open_enum! {
     /// The state of a scheduled backup. `pending`: the backup has not run yet. `running`: a run is
     /// in progress. `succeeded`, `failed`: the outcome of the last run. `late`: a run is overdue.
-    /// `paused`: the backup waits until you start a run by hand, so that you can restore from its
-    /// repository first. `suspended`: no run starts, because the caller that set up the backup has
-    /// lost its token or a required permission.
+    /// `paused`: the backup is new and has found snapshots with its name in the repository, or it
+    /// was restored with the cluster's state. It waits until you start a run by hand, so that you
+    /// can restore data first. `suspended`: no run starts, because the caller that set up the
+    /// backup has lost its token or a required permission.
     BackupState {
         /// The backup has not run yet.
         Pending = "pending",
@@ -211,8 +217,9 @@ pub struct BackupRunRow {
     /// A warning that a volume seems to have lost data, or that the run has left work for a later
     /// run.
     pub warning: Option<String>,
-    /// The expired snapshots that the run has removed, if any. While the cluster uses a log format
-    /// older than 5, they are reported in the text of `warning` instead.
+    /// The expired snapshots that the run has removed, if any. This field needs the cluster's
+    /// storage format 5. A cluster has that format once all its servers run release 0.5 or later.
+    /// Until then, the run's `warning` reports them in words.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub removed: Option<BackupRemovedRow>,
 }
@@ -264,10 +271,10 @@ pub struct BackupVolumeRow {
     pub node: String,
     /// The time when any backup last saved the copy.
     pub last_backup_at: Option<Time>,
-    /// The name of another backup, if that backup was the last to save this copy of the volume. Not
-    /// set if the backup in this response was the last.
+    /// The name of the backup that last saved this copy of the volume. Set only if that is not the
+    /// backup whose status this is.
     pub saved_by: Option<String>,
-    /// The copy's state, as in the list of volumes.
+    /// The state of this copy of the volume. The list of volumes reports the same state.
     pub status: VolumeCopyState,
 }
 
@@ -278,9 +285,10 @@ pub struct BackupVolumeRow {
 pub struct BackupWritten {
     /// The ID of the backup's run that the request has started, if it has started one.
     pub run: Option<u64>,
-    /// The number of existing snapshots that the backup's new retention settings would remove. They
-    /// are kept until you start a run with the parameter `accept_expiry`. Set only after a `PUT` of
-    /// the backup, and only if the number is known.
+    /// The number of existing snapshots that would expire because the request has changed how long
+    /// snapshots are kept. They are not removed until you confirm it, by starting a run of the
+    /// backup with the parameter `accept_expiry`. Set only after a `PUT` of the backup, and only if
+    /// the number is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held_snapshots: Option<u64>,
     /// After a `PUT` of the backup, warnings about its settings for how long snapshots are kept.
@@ -316,8 +324,8 @@ pub struct BackupSnapshotRow {
     pub may_be_torn: bool,
     /// The size of the snapshot's contents, in bytes.
     pub bytes: u64,
-    /// Whether the snapshot belongs to an earlier instance of a volume, or to another cluster. An
-    /// earlier instance is a volume's data on a node that has since been reset or removed.
+    /// Whether the snapshot was taken from data that this cluster no longer has. Either it comes
+    /// from another cluster, or the volume's data on that node has since been reset or removed.
     pub earlier: bool,
     /// The ID of the cluster that made the snapshot. Absent if the snapshot was made by an agent
     /// older than version 0.5.0, which does not record the ID.
@@ -358,8 +366,9 @@ pub struct RestoreBackupQuery {
     /// The backup's project [default: default].
     pub project: Option<String>,
     /// Whether to answer with 202 as soon as the cluster has recorded the request, instead of
-    /// waiting until the volume is restored. Ignored while the cluster uses a log format older
-    /// than 5. Servers up to version 0.4.0 refuse the parameter with 400.
+    /// waiting until the volume is restored. This needs the cluster's storage format 5. A cluster
+    /// has that format once all its servers run release 0.5 or later. Until then, the parameter is
+    /// ignored, but servers up to release 0.4.0 refuse it with 400.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub detach: bool,
 }
@@ -412,13 +421,14 @@ pub struct BackupProject {
 pub struct RunBackup {
     /// The backup's project [default: default].
     pub project: Option<String>,
-    /// The name of a volume that the backup reports in `losses` because it has lost much of its
-    /// data. This confirms that the loss is intended, so that the snapshots from before it can
-    /// expire.
+    /// The name of a volume whose loss of data is intended. When a volume suddenly has much less
+    /// data, the backup reports a loss, and keeps the last snapshot with all the data. Naming the
+    /// volume here lets the snapshots from before the loss expire.
     pub accept_loss: Option<String>,
-    /// Whether to let the backup's retention settings remove any existing snapshot, including those
-    /// that other clusters made. This also confirms that snapshots which were reported as missing
-    /// are gone for good.
+    /// Whether to confirm that existing snapshots may expire. The backup's settings for how long
+    /// snapshots are kept then apply to all snapshots, including those that other clusters made. If
+    /// the backup has warned that snapshots are missing from its repository, this also confirms
+    /// that they are gone for good.
     #[serde(default)]
     pub accept_expiry: bool,
 }

@@ -24,20 +24,20 @@ pub struct Spending {
     /// The amounts spent, by name: `cost`, and any amounts that steps have reported, such as
     /// `tokens`.
     pub spent: BTreeMap<String, f64>,
-    /// The amounts that running steps are still expected to spend, by name: their estimated
-    /// spending minus what they have spent so far.
+    /// How much more the running steps are expected to spend, by the amount's name, such as `cost`.
+    /// This is their estimated spending minus what they have spent so far.
     pub reserved: BTreeMap<String, f64>,
     /// The budget's limit for each amount, by the amount's name. Empty if there is no budget.
     pub limits: BTreeMap<String, f64>,
     /// The period of a project's budget: `day`, `week` or `month`.
     pub period: Option<String>,
-    /// The amounts and limits in words.
+    /// A summary in words of what was spent, and of the budget's limits.
     pub message: String,
 }
 
 /// The response that reports what the runs of workflows have cost. Spending is counted in named
-/// amounts. The amount `cost` is money. Steps can report other amounts, such as `tokens`. Each list
-/// starts with the most expensive entry.
+/// amounts. The amount `cost` is money. Steps can report other amounts, such as `tokens`. The lists
+/// in the report are ordered by cost, highest first.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct CostReport {
     /// The start of the reported period: the requested start time, rounded down to midnight UTC.

@@ -20,8 +20,9 @@ pub struct DeploymentSteps {
     /// share is set for them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub traffic: Option<String>,
-    /// Whether the deployment waits at a manual pause that is followed by further steps. Resuming
-    /// the deployment continues with those steps. Promoting the deployment would skip them.
+    /// Whether the deployment has paused at a step that waits for an operator, and has more steps
+    /// after it. Resume the deployment to continue with those steps. If you promote it instead, it
+    /// skips them and replaces the remaining old replicas.
     pub needs_resume: bool,
     /// The current or most recent check, which compares measurements of the new and the old
     /// version.
@@ -68,7 +69,8 @@ pub struct CheckFigures {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CheckCriterion {
     /// The name of the criterion: `requests`, `errors`, `latency`, `restarts`, `query` or `job`.
-    /// The last two stand for the query and the job that the job file names under `update.checks`.
+    /// `query` is a PromQL comparison that must hold. `job` is a batch job or workflow that must
+    /// succeed. The job file sets both under `update.checks`.
     pub name: String,
     /// The old version's value.
     pub old: String,
@@ -76,8 +78,10 @@ pub struct CheckCriterion {
     pub new: String,
     /// The result: `pending`, `passed`, `failed` or `inconclusive`.
     pub result: String,
-    /// What the new version must meet, as set under `update.checks` in the job file. For errors and
-    /// latency, it is the allowed increase over the old version, for example `+5%`.
+    /// The requirement that the new version must meet, as set under `update.checks` in the job
+    /// file. For the criteria `errors` and `latency`, it is the allowed increase over the old
+    /// version, for example `+5%`. For `query`, it is the PromQL comparison that must hold. For
+    /// `job`, it is the name of the job that must succeed.
     pub limit: String,
 }
 

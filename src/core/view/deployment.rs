@@ -30,11 +30,12 @@ pub struct DeploymentRow {
     pub status: DeploymentState,
     /// The reason why the deployment is in this status; may be empty.
     pub reason: String,
-    /// A stable, machine-readable code for the explanation in `reason`, if there is one.
+    /// A stable, machine-readable code for why the deployment is in its status. The field `reason`
+    /// says the same in words. Not every reason has a code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
     /// The reason why the deployment failed. Present only if the job was then reverted to an
-    /// earlier version. Unlike the field `reason`, this text does not mention the revert.
+    /// earlier version. The text describes only the failure, and does not mention the revert.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<String>,
     /// The deployment's progress; absent if there is a newer deployment.
@@ -43,9 +44,10 @@ pub struct DeploymentRow {
     /// What the deployment is waiting for; absent if it is finished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits: Option<DeploymentWait>,
-    /// Whether the deployment is waiting to be promoted. A canary deployment waits when its
-    /// canaries, the first replicas of the new version, are all ready. A blue-green deployment
-    /// waits when all replicas of the new version are ready.
+    /// Whether the deployment is waiting to be promoted, which lets it replace the remaining old
+    /// replicas. A canary deployment waits when its canaries, the first replicas of the new
+    /// version, are all ready. A blue-green deployment waits when all replicas of the new version
+    /// are ready.
     pub needs_promotion: bool,
     /// The steps of a canary deployment, with the measurements that compare the old and the new
     /// version. Absent if the deployment has no steps or skips them.
@@ -124,11 +126,11 @@ pub struct DeploymentWait {
     pub what: String,
     /// The time when the wait began.
     pub since: Time,
-    /// When the wait ends by itself; absent if it does not.
+    /// The time at which the wait reaches its time limit. Absent if it has no time limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<Time>,
-    /// What happens when the wait ends by itself at the time in `until`, in words. Empty if the
-    /// wait has no such end.
+    /// What happens when the wait reaches its time limit, in words. Empty if the wait has no time
+    /// limit.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub then: String,
 }

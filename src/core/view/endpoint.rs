@@ -28,10 +28,10 @@ pub struct Endpoint {
     pub port: String,
     /// Host and port, for example `10.0.0.1:25001` or `[fd00::1]:25001`.
     pub address: String,
-    /// The host part of `address`. It is the node's address, unless the job file sets another
-    /// address for this port.
+    /// The endpoint's host, without the port number. It is the node's address, unless the job file
+    /// sets another address for this port.
     pub host: String,
-    /// The port number in `address`.
+    /// The port number at which the endpoint is reached, for example 25001.
     pub host_port: u16,
     /// The port's protocol: `tcp` or `udp`.
     pub protocol: String,

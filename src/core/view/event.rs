@@ -19,7 +19,7 @@ pub struct EventRow {
     pub at: Time,
     /// The kind of object that the event is about.
     pub kind: EventRowKind,
-    /// The change, whose values depend on `kind`.
+    /// What happened. The possible values depend on the kind of object that the event is about.
     ///
     /// - Jobs: `created`, `updated`, `scaled`, `stopped`, `completed`, `failed`, `purged`,
     ///   `reverted`, `rolled back`, `restarted`, `configured`; with `autoscale` also `autoscaled`.
@@ -85,7 +85,8 @@ pub struct EventRow {
     /// Details; may be empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub message: String,
-    /// A stable, machine-readable code for the text in `message`, if there is one.
+    /// A stable, machine-readable code for the event's details, which the field `message` gives in
+    /// words. Not every event has a code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
 }
@@ -147,8 +148,8 @@ open_enum! {
 
 open_enum! {
     /// The state that an event reports for an allocation or a node. A node is `ready`, `lost` (its
-    /// heartbeats have stopped) or `left` (its agent has signed off). The other values, and `lost`
-    /// too, are states of allocations.
+    /// heartbeats have stopped) or `left` (its agent has signed off). An allocation is `pending`,
+    /// `starting`, `running`, `stopping`, `stopped`, `complete`, `failed` or `lost`.
     EventState {
         Pending = "pending",
         Starting = "starting",

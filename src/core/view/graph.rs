@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// One dependency in the graph of dependencies between jobs. The job named in `job` depends on the
-/// job named in `needs`.
+/// One dependency in the graph of dependencies between jobs. The dependent job, in the field `job`,
+/// depends on the needed job, in the field `needs`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GraphRow {
     /// The project of the dependent job.

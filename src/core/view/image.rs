@@ -19,8 +19,9 @@ use utoipa::{IntoParams, ToSchema};
 use super::time::Time;
 
 /// A row in the list of the container images that were pushed to a project. The cluster's servers
-/// store pushed images, so no registry is needed. There is one row for each platform of an image. A
-/// name whose image has expired also gets a row.
+/// store pushed images, so no registry is needed. There is one row for each platform of an image.
+/// If an image has expired or was removed, so that only its name is left, that name also gets a
+/// row.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ImageView {
     /// The owning project.
@@ -35,8 +36,8 @@ pub struct ImageView {
     pub bytes: u64,
     /// The time of the push.
     pub pushed_at: Time,
-    /// Whether the name still refers to this image. It no longer does, for example, after another
-    /// image was pushed under the same name.
+    /// Whether the name under which this image was pushed still refers to it. False, for example,
+    /// after another image was pushed under the same name.
     pub is_current: bool,
     /// The jobs that use the image in a version or a workflow run that the cluster still stores.
     /// Jobs that the caller may not read are left out.
@@ -45,8 +46,8 @@ pub struct ImageView {
     pub copies: u64,
     /// The number of servers that should store the image.
     pub copies_wanted: u64,
-    /// What is wrong with the image, and the remedy. The text is written to follow the image's
-    /// name, with which it forms a sentence.
+    /// What is wrong with the image, and the remedy. The text forms a sentence if you put the
+    /// image's name before it. For example, it may begin with `has expired or was removed`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
 }
@@ -85,8 +86,9 @@ pub struct BlobList {
     pub digests: Vec<String>,
 }
 
-/// The request that completes the push of a container image to a project. It makes a name refer to
-/// one image for each platform. The layers of these images must already be uploaded to the project.
+/// The request that completes the push of a container image to a project. It gives a name to a set
+/// of images, which has one image for each platform, such as `linux/amd64`. The layers of these
+/// images must already be uploaded to the project.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ImagePush {
@@ -106,7 +108,7 @@ pub struct PushedImageView {
     pub name: String,
     /// The digest of the image's configuration (its OCI config), by platform.
     pub digests: BTreeMap<String, String>,
-    /// Whether the push has changed what the name refers to: the name is new, or it referred to
+    /// Whether the push has changed anything. True if the image name is new, or if it referred to
     /// other images before.
     pub is_changed: bool,
     /// The jobs that use an image of this name.

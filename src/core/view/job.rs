@@ -26,7 +26,8 @@ pub struct JobRow {
     pub job: String,
     /// The current version, from 1.
     pub version: u64,
-    /// The job's type: `service`, `batch`, `system`, `workflow` or `framework`.
+    /// The job's type: `service`, `batch`, `system`, `workflow` or `framework`. A job of the type
+    /// `framework` holds the tasks that an external Mesos scheduler launches.
     pub r#type: String,
     /// The job's state, whose meaning depends on the job's type.
     ///
@@ -103,7 +104,8 @@ open_enum! {
 /// The response with the detailed status of one job.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JobStatus {
-    /// The job's summary, with the same fields as in the list of jobs.
+    /// The job's name, type and state, and the counts of its replicas. `GET /v1/jobs` returns the
+    /// same summary.
     #[serde(flatten)]
     pub row: JobRow,
     /// A one-line summary of the job's state and the reason.
@@ -140,8 +142,8 @@ pub struct JobStatus {
     /// The reason why the job has its number of replicas, if it is autoscaled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub autoscale: Option<AutoscaleStatus>,
-    /// Whether there is a version to roll back to. Such a version is older than the current one,
-    /// was healthy, and runs something different.
+    /// Whether there is a version to roll back to. That is an earlier version which was healthy,
+    /// and whose replicas would differ from those of the current version.
     #[serde(default)]
     pub can_roll_back: bool,
     /// The job's ports that are exposed through proxies, and how they are reached.
@@ -168,7 +170,8 @@ pub struct JobStatus {
     /// Warnings about what may not work as expected, for example a volume that is not kept.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
-    /// The entries of `warnings` that could only be detected after a replica had started.
+    /// The warnings that could only be detected after a replica had started, for example that an
+    /// image is missing. The job's general list `warnings` includes these too.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub start_warnings: Vec<String>,
     /// A job on which this job depends, and which keeps it from starting until an operator acts.
@@ -180,9 +183,9 @@ pub struct JobStatus {
     /// The Mesos framework that launches the job's tasks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub framework: Option<FrameworkStatus>,
-    /// The number of the earlier version from which the current version is derived. Set only if
-    /// nothing but the number of replicas, resources, secrets, variables or dependencies has
-    /// changed since that version.
+    /// The last version that changed more than the job's number of replicas, resources, secrets,
+    /// variables or dependencies. For example, if version 3 was submitted and version 4 only scaled
+    /// the job, this is 3. Not set if it would be the current version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub derived_from: Option<u64>,
 }
@@ -229,16 +232,18 @@ pub struct ExposedPort {
     /// Where the proxies accept traffic for this port. Each entry is a host name with a path, or a
     /// port of the proxies, written as `port 10000`.
     pub places: Vec<String>,
-    /// The URLs at which the port is reached, one for each exposed host name and path. Each key is
-    /// an entry of the list `places`. A URL is listed only while a proxy serves it.
+    /// The URLs at which the port is reached. Each key is a host name with a path under which the
+    /// port is exposed, and its value is the full URL. A URL is listed only while a proxy serves
+    /// it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub urls: BTreeMap<String, String>,
-    /// The load balancer rules that the job file sets for the port, each named by its key in the
-    /// job file, such as `auth`.
+    /// The names of the load balancer options that the job file sets for this port, for example
+    /// `auth`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rules: Vec<String>,
-    /// Problems of the exposed port: proxies that can't reach the job, have not seen its last
-    /// change or could not open a port for it, and warnings about its rules.
+    /// The problems of the exposed port, in words. For example, a proxy can't reach the job, has
+    /// not seen the job's last change, or could not open a listening port. Warnings about the
+    /// port's load balancer options are listed too.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<String>,
     /// The proxies that have not yet confirmed the job's last change. They are listed here only
@@ -262,7 +267,8 @@ pub struct Unplaced {
     pub refusals: Vec<Refusal>,
     /// The explanation in one sentence.
     pub message: String,
-    /// A shorter form of the explanation in `message`, without the reasons of the individual nodes.
+    /// A short explanation of why the replicas are not placed. It leaves out why the individual
+    /// nodes can't take them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
 }
@@ -273,7 +279,8 @@ pub struct Unplaced {
 pub struct Refusal {
     /// The reason in words, for example `not enough free memory` or `constraint attr.zone != c`.
     pub reason: String,
-    /// A stable, machine-readable code for the text in `reason`, if there is one.
+    /// A stable, machine-readable code for why these nodes can't take the replica. The field
+    /// `reason` says the same in words. Not every reason has a code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
     /// Number of nodes with this reason.
@@ -313,8 +320,10 @@ pub struct Failure {
 }
 
 /// The response to a submission of job files. Several jobs of a project that are submitted together
-/// form a release. A release has a number, and can be undone as a whole. A release can also name
-/// jobs to remove. It stops those once its other jobs are up.
+/// form a release. A release has a number, and can be undone as a whole. A submission can also name
+/// jobs to remove. The release stops those once the submitted jobs are up. Sometimes no release is
+/// possible, for example because the jobs are too large together. The server then submits the jobs
+/// one by one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SubmitReply {
     /// The jobs, one per document of the job file, in order.
@@ -327,9 +336,9 @@ pub struct SubmitReply {
     /// if the server submitted the other jobs one by one instead of as a release.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stopped: Vec<String>,
-    /// The jobs that an earlier release should have removed, but that are still running. That
-    /// release had the same jobs as this submission, and ended before it had stopped the listed
-    /// jobs. Each entry is `PROJECT/JOB`.
+    /// The jobs that an earlier release should have removed, but that still run because that
+    /// release ended before it had stopped them. This considers only earlier releases of the jobs
+    /// that are submitted now. Each entry is `PROJECT/JOB`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub left_undone: Vec<String>,
 }
@@ -351,8 +360,9 @@ pub struct SubmittedJob {
     /// node already has a volume of that name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub new_volumes: Vec<String>,
-    /// The image names that resolve to a different image in this version than before, each reported
-    /// as a changed field.
+    /// The image names that now refer to a different image than before, for example because a tag
+    /// points to a newer image. Each entry has the form of a changed field, with the old and the
+    /// new value.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub image_changes: Vec<FieldChange>,
 }
@@ -368,9 +378,9 @@ pub struct JobChanged {
     pub version: u64,
     /// Whether anything changed.
     pub changed: bool,
-    /// Warnings about how the change affects the job's volumes, its migrations, and the other jobs
-    /// that were submitted together with it. A migration is a batch job that must succeed before
-    /// this job starts.
+    /// Warnings about side effects of the change. They can concern the job's volumes, the other
+    /// jobs that were submitted together with it, or its migrations. A migration is a batch job
+    /// that must succeed before this job starts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
@@ -394,9 +404,9 @@ pub struct JobVersionRow {
     pub version: u64,
     /// The time when the version was created.
     pub at: Time,
-    /// The change that created the version: `created`, `updated`, `scaled`, `reverted`,
-    /// `rolled back`, `restarted`, `configured`, `secret changed`, `image changed`,
-    /// `dependency changed`, `resized`.
+    /// The change that created the version: `created`, `updated`, `scaled`, `reverted` (after a
+    /// failed deployment), `rolled back`, `restarted`, `configured` (a variable that the job uses
+    /// has changed), `secret changed`, `image changed`, `dependency changed`, `resized`.
     pub change: String,
     /// Whether this is the current version.
     pub current: bool,
@@ -416,9 +426,9 @@ pub struct JobVersionRow {
     /// version from a Git repository that it follows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<CommitRow>,
-    /// The number of the earliest version whose replicas are identical to this version's. For
-    /// example, scaling a job does not change what its replicas run. Not set if there is no such
-    /// earlier version.
+    /// The number of the earliest version that runs exactly the same replicas as this one. For
+    /// example, if version 4 only scaled version 3, this is 3 for version 4. Not set if no earlier
+    /// version runs the same replicas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub same_as: Option<u64>,
     /// The version's deployment; absent for batch jobs, and after it has expired.

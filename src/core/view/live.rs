@@ -82,8 +82,8 @@ pub struct ProjectView {
 pub struct LiveQuery {
     /// The page of the web console whose data to send.
     pub view: ViewName,
-    /// For the view of one job or run, its project [default: default]. For the view of a list, the
-    /// only project to include [default: all].
+    /// If the page shows one job or run, the project of that job or run [default: default]. If the
+    /// page shows a list, the only project to include [default: all].
     pub project: Option<String>,
     /// The name of the job, node or workflow run to show, if the view shows a single one.
     pub name: Option<String>,
@@ -123,10 +123,11 @@ pub struct Overview {
     pub version: String,
     /// Whether the server is in contact with a leader; without one, nothing can be changed.
     pub led: bool,
-    /// The firing alerts, at most 50. Sorting the keys puts the most urgent alert first. Empty if
-    /// the caller lacks the permission read:alert.
+    /// The firing alerts, at most 50. The keys give their order: sorted by key, the most urgent
+    /// alert comes first. Empty if the caller lacks the permission read:alert.
     pub alerts: BTreeMap<String, crate::alert::AlertRow>,
-    /// The problems that need attention. Sorting the keys puts the most urgent problem first.
+    /// The problems that need attention. The keys give their order: sorted by key, the most urgent
+    /// problem comes first.
     pub attention: BTreeMap<String, Attention>,
     /// The newest incidents of the last 24 hours, at most 50. An incident is a series of failures
     /// of one job's tasks.
@@ -138,7 +139,7 @@ pub struct Overview {
     /// The capacity of all nodes that accept work. Absent without the permission read:node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub capacity: Option<Capacity>,
-    /// Active deployments.
+    /// The deployments that have not finished, by deployment ID.
     pub deployments: BTreeMap<String, DeploymentRow>,
     /// The servers of the cluster. Empty if the caller lacks the permission read:server.
     pub servers: BTreeMap<String, ServerRow>,
@@ -201,7 +202,7 @@ pub struct JobsView {
 /// One job in the web console's list of jobs, with its resource usage and its last deployment.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JobLine {
-    /// The job's row in the list of jobs.
+    /// The job's name, type and state, and the counts of its replicas.
     #[serde(flatten)]
     pub row: JobRow,
     /// The resource usage of all replicas of the job.
@@ -215,8 +216,8 @@ pub struct JobLine {
 /// over a WebSocket.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JobView {
-    /// The job's status. Its allocations are not included here, but in this view's field
-    /// `replicas`.
+    /// The job's status, without the list of its allocations. The page's data has those in the
+    /// separate field `replicas`.
     pub status: JobStatus,
     /// The job's replicas, by allocation ID. A replica without a node has the key `unplaced.INDEX`,
     /// where INDEX is its replica number.
@@ -230,7 +231,7 @@ pub struct JobView {
     /// `SOURCE:TARGET:ro`.
     #[serde(default)]
     pub mounts: Vec<String>,
-    /// The name of a service or system job in the cluster's DNS.
+    /// The job's name in the cluster's DNS. Only services and system jobs have one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dns_name: Option<String>,
     /// The addresses of the job's ready replicas.
@@ -250,7 +251,7 @@ pub struct NodesView {
 /// One node in the web console's list of nodes, with its resource usage.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct NodeLine {
-    /// The node's row in the list of nodes.
+    /// The node's summary, such as its name and state.
     #[serde(flatten)]
     pub row: NodeRow,
     /// The resource usage of the host; absent if its agent is not connected.
@@ -262,8 +263,8 @@ pub struct NodeLine {
 /// over a WebSocket.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct NodeView {
-    /// The node's status. Its allocations are not included here, but in this view's field
-    /// `replicas`.
+    /// The node's status, without the list of its allocations. The page's data has those in the
+    /// separate field `replicas`.
     pub status: NodeStatus,
     /// The replicas on the node, by allocation.
     pub replicas: BTreeMap<String, AllocationRow>,
@@ -337,7 +338,7 @@ pub struct ImportsView {
 /// ensemble into orch.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ImportLine {
-    /// The import's row in the list of imports.
+    /// The import's summary, such as its name and progress.
     #[serde(flatten)]
     pub row: ZkImportRow,
     /// The operator's next step, in words.
@@ -369,8 +370,8 @@ pub struct GateLine {
     pub job: String,
     /// The run, for example `release.12`.
     pub id: String,
-    /// The step that waits for approval. A step with a `matrix` runs once for each combination of
-    /// values. These single executions are left out here.
+    /// The status of the step that waits for approval. If the step runs once for each combination
+    /// of values in a `matrix`, the details of those executions are not included.
     pub step: StepRow,
 }
 
@@ -378,10 +379,11 @@ pub struct GateLine {
 /// workflow. The server sends this data and its updates over a WebSocket.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct RunView {
-    /// The run's status. Its steps are not included here, but in this view's field `steps`.
+    /// The run's status, without the list of its steps. The page's data has those in the separate
+    /// field `steps`.
     pub status: RunStatus,
-    /// The run's steps, by their position in the job file. The individual executions of each step
-    /// are not included here, but in this view's field `cells`.
+    /// The run's steps, by their position in the job file. A step can run once for each combination
+    /// of values in a `matrix`. The page's data has those executions in the separate field `cells`.
     pub steps: BTreeMap<String, StepRow>,
     /// The cells of the run's steps, by step and cell number. A cell is the execution of a step for
     /// one combination of its `matrix` values. At most 200 cells of each step are included,

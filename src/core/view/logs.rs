@@ -26,7 +26,7 @@ pub struct AllocationLogs {
     /// Only lines that match this regular expression. The line limit `tail` then counts only
     /// matching lines.
     pub grep: Option<String>,
-    /// Whether to ignore case in `grep`.
+    /// Whether the regular expression in the parameter `grep` ignores case.
     pub ignore_case: bool,
     /// Only lines whose fields meet these conditions, with commas between them, for example
     /// `level>=warn,status!=404`. Operators: `=`, `!=`, `<`, `<=`, `>`, `>=`.
@@ -59,8 +59,8 @@ pub struct JobLogs {
     pub follow: bool,
     /// Return only this many of the last lines of each replica [default: all].
     pub tail: Option<u32>,
-    /// Only lines since this time (RFC 3339). Unless `follow` keeps the stream open, the result
-    /// also includes the logs of replicas that have ended since this time.
+    /// Only lines since this time (RFC 3339). The logs of replicas that have ended since this time
+    /// are then included too, but not if the parameter `follow` is set.
     pub since: Option<String>,
     /// Only lines up to this time (RFC 3339).
     pub until: Option<String>,
@@ -69,7 +69,7 @@ pub struct JobLogs {
     /// Only lines that match this regular expression. The line limit `tail` then counts only
     /// matching lines.
     pub grep: Option<String>,
-    /// Whether to ignore case in `grep`.
+    /// Whether the regular expression in the parameter `grep` ignores case.
     pub ignore_case: bool,
     /// Only lines whose fields meet these conditions, with commas between them, for example
     /// `level>=warn,status!=404`. Operators: `=`, `!=`, `<`, `<=`, `>`, `>=`.
@@ -110,7 +110,7 @@ pub struct SearchLogs {
     pub until: Option<String>,
     /// Only lines that match this regular expression.
     pub grep: Option<String>,
-    /// Whether to ignore case in `grep`.
+    /// Whether the regular expression in the parameter `grep` ignores case.
     pub ignore_case: bool,
     /// Only lines whose fields meet these conditions, with commas between them, for example
     /// `level>=warn,status!=404`. Operators: `=`, `!=`, `<`, `<=`, `>`, `>=`.
@@ -124,6 +124,7 @@ pub struct SearchLogs {
     /// Return only this many of the newest lines, counted over all replicas together. Lines of
     /// context count too.
     pub last: Option<u32>,
-    /// Return only this many of the oldest lines. This can't be combined with `last` or `follow`.
+    /// Return only this many of the oldest lines. This can't be combined with the parameter `last`,
+    /// which asks for the newest lines, or with `follow`, which keeps the stream open.
     pub first: Option<u32>,
 }
