@@ -20,12 +20,12 @@ pub struct SecretRow {
     pub written_at: Time,
     /// The caller that wrote the version.
     pub written_by: String,
-    /// The ID of the key, in the cluster's keyring, with which this version is encrypted.
+    /// The ID of the encryption key with which the cluster has encrypted this version.
     pub key: String,
     /// Whether the cluster lacks the key with which this version is encrypted, so that the value
     /// can't be read.
     pub lost: bool,
-    /// The jobs that use the secret; only for the newest version.
+    /// The jobs that use the secret. They are listed only with the secret's newest version.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub jobs: Vec<String>,
 }

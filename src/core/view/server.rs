@@ -18,30 +18,33 @@ pub struct ServerRow {
     pub name: String,
     /// The ID of the server's data directory, as 16 hexadecimal digits.
     pub id: String,
-    /// The server's role: `leader`, `follower` or `learner`.
+    /// The server's role: `leader`, `follower` or `learner`. A learner is a server that does not
+    /// vote.
     pub role: String,
     /// The address of the server's gRPC port, as `host:port`.
     pub rpc_addr: String,
     /// The address of the server's API, as `host:port`.
     pub api_addr: String,
-    /// The index of the server's last log entry; absent if it is unreachable.
+    /// The index of the last entry in the server's Raft log; absent if the server is unreachable.
     pub last_log_index: Option<u64>,
-    /// The index of the last applied log entry; absent if the server is unreachable.
+    /// The index of the last Raft log entry that the server has applied to its state; absent if the
+    /// server is unreachable.
     pub applied_index: Option<u64>,
     /// Whether the server responded.
     pub reachable: bool,
     /// The server's version; absent if it is unreachable.
     pub version: Option<String>,
-    /// The newest version of the Raft log's data format that the server supports; absent if it is
-    /// unreachable. The cluster uses the newest format that all servers support.
+    /// The newest version of the cluster's storage format that the server supports; absent if the
+    /// server is unreachable. Release 0.5 supports format 5. The cluster uses the newest format
+    /// that all servers support.
     #[serde(default)]
     pub format: Option<u32>,
-    /// The address of the server's ZooKeeper endpoint, as `host:port`; absent if it has none or is
-    /// unreachable.
+    /// The address at which the server serves ZooKeeper clients without TLS, as `host:port`. Absent
+    /// if the server has no such port, or is unreachable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zk_addr: Option<String>,
-    /// The address of the server's ZooKeeper endpoint with TLS, as `host:port`; absent if it has
-    /// none or is unreachable.
+    /// The address at which the server serves ZooKeeper clients with TLS, as `host:port`. Absent if
+    /// the server has no such port, or is unreachable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zk_tls_addr: Option<String>,
     /// The milliseconds by which the server's clock is ahead of cluster time; negative if it is
@@ -52,7 +55,7 @@ pub struct ServerRow {
     /// Why the server is failing although it runs; absent if no fault is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault: Option<ServerFault>,
-    /// The server's `fault` in words.
+    /// Why the server is failing although it runs, in words; absent if no fault is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault_message: Option<String>,
 }
@@ -86,13 +89,13 @@ pub struct ControllerErrorRow {
 pub struct TimeStatus {
     /// The time by which schedules, deadlines and tokens are measured.
     pub cluster_time: Time,
-    /// Warnings about clocks that differ from cluster time. There is also a warning if the
-    /// certificate of the cluster's certificate authority is not valid at the clock's time.
+    /// Warnings about clocks that differ from cluster time. There is also a warning if a clock
+    /// shows a time at which the cluster's CA certificate is not valid.
     pub warnings: Vec<TimeWarning>,
 }
 
 /// A warning in the cluster's status. Either a wrong clock causes a problem, or the number of
-/// servers differs from the server flag `--expect`.
+/// servers differs from the expected number, which the server flag `--expect` sets.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TimeWarning {
     /// What the warning is about: `cluster time`, `clocks`, `authority` (the certificate authority)
@@ -137,12 +140,13 @@ pub struct TransferReply {
 pub struct ChecksumReply {
     /// The server that responded.
     pub server: String,
-    /// The index of the last applied log entry.
+    /// The index of the last Raft log entry that the server has applied to its state.
     pub applied_index: u64,
-    /// The checksum of the whole state, as 16 hexadecimal digits: equal on all servers at this
-    /// index.
+    /// The checksum of the whole state, as 16 hexadecimal digits. Servers that have applied their
+    /// Raft log up to the same entry must have the same checksum.
     pub checksum: String,
-    /// The version of the Raft log's data format that the cluster uses.
+    /// The version of the storage format that the cluster uses for its state. It is the newest
+    /// format that all servers support. Release 0.5 supports format 5.
     #[serde(default)]
     pub format: u32,
 }
@@ -152,7 +156,7 @@ pub struct ChecksumReply {
 pub struct RestoreReply {
     /// The size of the snapshot in bytes.
     pub bytes: u64,
-    /// The index of the log entry that restored the snapshot.
+    /// The index of the Raft log entry that restored the snapshot.
     pub index: u64,
     /// The restored secrets that none of this cluster's keys can decrypt.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -161,16 +165,18 @@ pub struct RestoreReply {
     /// (DIGEST)`. No server is known to have them, and a snapshot does not contain images.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub images_to_push: Vec<String>,
-    /// The number of ZooKeeper sessions that the restore has ended; absent if the znodes are
-    /// unchanged.
+    /// The number of sessions of ZooKeeper clients that the restore has ended. orch serves such
+    /// clients in place of ZooKeeper. Absent if the restore has changed no ZooKeeper data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zk_sessions_ended: Option<u64>,
-    /// The number of ZooKeeper sessions that continue, because the restore has changed no znode.
+    /// The number of sessions of ZooKeeper clients that continue, because the restore has changed
+    /// no ZooKeeper data. orch serves such clients in place of ZooKeeper.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zk_sessions_kept: Option<u64>,
-    /// The number of ended ZooKeeper sessions whose clients may not know yet that the restore has
-    /// ended them. Such a session blocks new ephemeral znodes under the parents of its own
-    /// ephemeral znodes. The block lasts until its client reconnects or times out.
+    /// The number of ZooKeeper sessions that the restore has ended, but whose clients may not know
+    /// that yet. Such a session may have owned ephemeral znodes (ZooKeeper's temporary entries,
+    /// used for locks). No new ephemeral znode can be created next to those until the session's
+    /// client reconnects or times out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zk_sessions_revoked: Option<u64>,
     /// Warnings about topics (message queues) that the restore has left unchanged, although they
@@ -195,8 +201,8 @@ pub struct ProgramReply {
     pub version: String,
     /// The SHA-256 of the program that the server runs.
     pub sha256: String,
-    /// The architecture of that program, such as `x86_64` or `aarch64`. Releases up to 0.4.0 send
-    /// none.
+    /// The CPU architecture of the executable, such as `x86_64` or `aarch64`. Absent if the server
+    /// runs release 0.4.0 or earlier.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub architecture: Option<String>,
     /// An identifier that changes with every start of the server.

@@ -10,9 +10,9 @@ use super::time::Time;
 pub struct SnapshotSummary {
     /// Id of the original cluster, as 16 hexadecimal digits.
     pub cluster_id: String,
-    /// Index of the last log entry.
+    /// The index of the last Raft log entry that the snapshot includes.
     pub index: u64,
-    /// The time when the last log entry was applied.
+    /// The time of the last change of the cluster's state that the snapshot includes.
     pub at: Time,
     /// The project, if this is a snapshot of one project instead of the whole cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -45,10 +45,10 @@ pub struct SavedZkSummary {
     /// The number of znodes; null if the snapshot was saved while a migration from ZooKeeper had
     /// not yet copied the whole tree.
     pub znodes: Option<u64>,
-    /// The digest of the znodes, as `orch zk stat` shows it.
+    /// ZooKeeper's checksum of all znodes, as `orch zk stat` shows it.
     pub digest: Option<String>,
-    /// The migration from ZooKeeper that kept orch closed to ZooKeeper clients when the snapshot
-    /// was saved. Null if there was no such migration.
+    /// The migration from ZooKeeper because of which orch was refusing ZooKeeper clients when the
+    /// snapshot was saved. Null if there was no such migration.
     pub migration: Option<SavedMigration>,
 }
 

@@ -17,17 +17,19 @@ use crate::open_enum::open_enum;
 pub struct PutSource {
     /// The URL of the repository: HTTPS, HTTP or SSH, without a password.
     pub git: String,
-    /// The Git reference to follow: a branch, a tag or a full ref name. The default is HEAD. If the
-    /// setting `after` names another source, the default is that source's reference.
+    /// The Git reference to follow: a branch, a tag or a full ref name. The default is HEAD. If
+    /// this source applies only commits that another source has deployed first (the setting
+    /// `after`), the default is that other source's reference.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub r#ref: Option<String>,
     /// The directory in the repository that has the files to apply [default: the whole repository].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
-    /// The interval of polls [default: 1m].
+    /// How often orch checks the repository for new commits [default: 1m].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub every: Option<String>,
-    /// Whether to stop jobs, and remove other things, that are no longer in the repository.
+    /// Whether to stop the jobs that are no longer in the repository, and to remove the variables,
+    /// policies and alert rules that are no longer in it.
     #[serde(default)]
     pub prune: bool,
     /// Whether to sync only on request.
@@ -47,8 +49,9 @@ pub struct PutSource {
     /// source applies only commits that the other source has deployed and that were healthy there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
-    /// How long a commit must have been healthy in another source before this source applies it.
-    /// The setting `after` names that other source [default: 0s].
+    /// A source can wait for another source, such as that of a staging project, to deploy each
+    /// commit first (the setting `after`). This is how long the commit must have been healthy there
+    /// before this source applies it [default: 0s].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub soak: Option<String>,
     /// The name of a secret that contains a URL. The result of each sync is posted to that URL as
@@ -56,7 +59,7 @@ pub struct PutSource {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub notify: Option<String>,
     /// Whether the source may connect to loopback addresses of an orch server's host. This is
-    /// implied if the repository URL in `git` has such an address.
+    /// implied if the repository's URL has such an address.
     #[serde(default)]
     pub local: bool,
     /// How long a sync waits for running batch jobs and workflow runs to end, if it has to replace
@@ -83,13 +86,15 @@ pub struct SyncSource {
     /// with this text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<String>,
-    /// Whether to stop the jobs and remove the other objects that are no longer in the repository,
-    /// regardless of how many they are.
+    /// Whether to stop the jobs and remove the other objects that are no longer in the repository.
+    /// This also confirms a large removal, of over a third of the source's jobs or objects, which
+    /// otherwise waits.
     #[serde(default)]
     pub prune: bool,
     /// Whether to apply the commit even if jobs then get new, empty volumes in place of volumes
-    /// with data, as after renaming a directory. Only a source with the setting `separate` needs
-    /// this confirmation.
+    /// with data, as after renaming a directory. This confirmation is needed only if the source
+    /// treats each directory with a Compose file as a separate application (the setting
+    /// `separate`).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accept_empty: bool,
 }
@@ -114,12 +119,14 @@ pub struct RollbackSource {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<String>,
     /// Whether to stop the jobs and remove the other objects that the earlier commit does not
-    /// define, regardless of how many they are.
+    /// define. This also confirms a large removal, of over a third of the source's jobs or objects,
+    /// which otherwise waits.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub prune: bool,
     /// Whether to apply the commit even if jobs then get new, empty volumes in place of volumes
-    /// with data, as after renaming a directory. Only a source with the setting `separate` needs
-    /// this confirmation.
+    /// with data, as after renaming a directory. This confirmation is needed only if the source
+    /// treats each directory with a Compose file as a separate application (the setting
+    /// `separate`).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accept_empty: bool,
 }
@@ -133,8 +140,8 @@ pub struct CommitRow {
     pub author: String,
     /// The first line of the commit's message.
     pub subject: String,
-    /// The signer's name (principal) in the SSH allowed signers file, if the commit's signature was
-    /// verified.
+    /// The name of the commit's signer, as it appears in the configured list of allowed SSH
+    /// signers. Present only if orch has verified the commit's signature.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signer: Option<String>,
 }
@@ -151,15 +158,15 @@ pub struct SourceRow {
     pub git: String,
     /// The branch or tag.
     pub r#ref: String,
-    /// The directory; empty for the whole repository.
+    /// The directory in the repository that has the files to apply; empty for the whole repository.
     pub path: String,
     /// The source's state.
     pub state: SourceRowState,
-    /// The reason for the state, and what to do.
+    /// The reason for the source's current state, and what to do about it.
     pub message: String,
-    /// Whether the cluster matches the commit that the source should run (`target`). That means
-    /// that the commit is applied, its batch jobs and workflow runs have succeeded, nothing was
-    /// changed by hand or reverted, and no removal waits for a confirmation.
+    /// Whether the cluster matches the commit that the source should deploy. If so, the commit is
+    /// applied, and its batch jobs and workflow runs have succeeded. Also, nothing was changed by
+    /// hand or reverted, and no removal waits for a confirmation.
     pub in_sync: bool,
     /// The health of the source's jobs and runs: `healthy`, `progressing` or `degraded`; `unknown`
     /// before the first sync.
@@ -167,7 +174,7 @@ pub struct SourceRow {
     /// The last commit that was applied completely.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<CommitRow>,
-    /// The ID of the commit that the source should run.
+    /// The ID of the commit that the source should deploy. That commit may not be applied yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<String>,
     /// The number of the source's jobs.
@@ -175,15 +182,15 @@ pub struct SourceRow {
     /// The time of the source's last sync.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub synced_at: Option<Time>,
-    /// The number of the last sync; 0 without one.
+    /// The sequence number of the source's last sync; 0 if there has been no sync.
     pub last_sync: u64,
     /// Whether a requested sync or rollback has yet to end.
     pub requested: bool,
     /// Why the last request for a sync or rollback has ended without a sync.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub declined: Option<String>,
-    /// Whether batch jobs or workflow runs of the last applied commit are in progress. A run that
-    /// waits at a gate, such as an approval step, does not count.
+    /// Whether batch jobs or workflow runs of the last applied commit are in progress. A workflow
+    /// run that only waits at a step such as an approval does not count.
     #[serde(default)]
     pub working: bool,
     /// Why a batch job of the last applied commit, or a workflow run that this commit started, has
@@ -195,11 +202,12 @@ pub struct SourceRow {
 open_enum! {
     /// The state of a source or of a preview, in a response. A source is a Git repository from
     /// which orch deploys. A preview is a temporary deployment of one branch. `out_of_sync`: the
-    /// source waits for a sync request, or for a first commit from the source that it follows.
-    /// `drifted`: something was changed by hand. `held`: the source was rolled back. `blocked`:
-    /// removing what has left the repository needs a confirmation. `unreachable`: the Git server
-    /// fails, or lacks the ref. `waiting`, `refused` and `ended` occur only for a branch whose
-    /// preview does not exist at present.
+    /// source waits for a sync request, or for another source, such as that of staging, to deploy a
+    /// commit first. `drifted`: something was changed by hand. `held`: the source was rolled back.
+    /// `blocked`: removing what has left the repository needs a confirmation. `unreachable`: the
+    /// Git server fails, or lacks the ref. Three states are for a branch that has no preview at
+    /// present. `waiting`: the preview is yet to be created. `refused`: it could not be created.
+    /// `ended`: it has expired or was deleted.
     SourceRowState {
         Pending = "pending",
         Syncing = "syncing",
@@ -224,7 +232,7 @@ open_enum! {
 /// called a sync.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SourceStatus {
-    /// The source's row in the list of sources.
+    /// A summary of the source: its name, repository, state and last applied commit.
     #[serde(flatten)]
     pub row: SourceRow,
     /// The source's settings.
@@ -236,23 +244,25 @@ pub struct SourceStatus {
     /// since then. Absent if the source was suspended because of that loss.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub put_by_warning: Option<String>,
-    /// The roles that are bound to the source.
+    /// The access roles that the source has, such as `developer`. They decide what it may deploy.
     pub roles: Vec<String>,
-    /// Whether the source has a secret for webhooks.
+    /// Whether a webhook secret is set up for the source. With a webhook, the Git server tells orch
+    /// about a push, so that orch need not wait for its next poll.
     pub hook: bool,
-    /// Whether the source is suspended.
+    /// Whether the source is suspended, so that it applies no commits.
     pub suspended: bool,
-    /// The end of the suspension, if it has one.
+    /// The time when the source resumes by itself, if it is suspended for a limited time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub suspended_until: Option<Time>,
     /// The time since which the last applied commit has been healthy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub healthy_since: Option<Time>,
-    /// Why the last result of a sync could not be posted to the URL of the setting `notify`.
+    /// A source can post the result of each sync to a URL (the setting `notify`). This is the
+    /// reason why the last result could not be posted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub notify_error: Option<String>,
-    /// The reasons why the commit that the source should run (`target`) can't be applied, such as
-    /// errors in its files.
+    /// The reasons why the commit that the source should deploy can't be applied, such as errors in
+    /// its files.
     pub problems: Vec<SourceProblem>,
     /// The jobs, variables, policies and alert rules that the source manages.
     pub items: Vec<SourceItemRow>,
@@ -261,11 +271,13 @@ pub struct SourceStatus {
     /// The source's previews. A preview deploys one branch into a temporary project of its own.
     /// Each branch that matches the source's pattern for previews is listed.
     pub previews: Vec<PreviewRow>,
-    /// The reason why the list of branches in `previews` is outdated or incomplete.
+    /// A source can deploy each branch that matches a pattern into a temporary project, called a
+    /// preview. This is the reason why orch's list of the matching branches is outdated or
+    /// incomplete.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previews_error: Option<String>,
-    /// If this source deploys the preview of a branch: the source that created the preview, as
-    /// `PROJECT/NAME`.
+    /// The source that created this one, as `PROJECT/NAME`. Present only if this source deploys a
+    /// preview, which is a temporary deployment of one branch in a project of its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub preview_of: Option<String>,
 }
@@ -283,10 +295,10 @@ pub struct SourceItemRow {
     /// The health of a job: `healthy`, `progressing` or `degraded`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health: Option<String>,
-    /// The caller that has changed the item by hand.
+    /// The caller that has changed the object by hand, instead of through the repository.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changed_by: Option<String>,
-    /// The time of the change by hand.
+    /// The time when the object was changed by hand, instead of through the repository.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changed_at: Option<Time>,
 }
@@ -331,7 +343,7 @@ open_enum! {
 /// error in a job file.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SourceProblem {
-    /// The path in the repository; empty if it concerns no file.
+    /// The path of the affected file in the repository; empty if the problem concerns no file.
     pub file: String,
     /// The line, from 1; 0 if unknown.
     pub line: u32,
@@ -339,7 +351,7 @@ pub struct SourceProblem {
     pub column: u32,
     /// The problem in words.
     pub message: String,
-    /// The position and the message as one line.
+    /// The problem as one line of text: its position in the file, followed by the explanation.
     pub text: String,
 }
 
@@ -362,9 +374,10 @@ pub struct SyncRow {
     pub state: SyncRowState,
     /// The time of the last change of the sync's state.
     pub at: Time,
-    /// The number of planned changes.
+    /// The number of changes that the sync has planned to make in the cluster.
     pub changed: u32,
-    /// The first planned changes, for example `update job web`.
+    /// The first few of the changes that the sync has planned to make in the cluster, for example
+    /// `update job web`.
     pub changes: Vec<String>,
     /// The reasons why the sync has failed.
     pub problems: Vec<SourceProblem>,
@@ -404,7 +417,7 @@ impl From<SyncState> for SyncRowState {
 pub struct SourceDiff {
     /// The commit that the sync would apply.
     pub commit: CommitRow,
-    /// The changes, in their order.
+    /// The changes that the sync would make, in order.
     pub items: Vec<SourceDiffRow>,
     /// Whether the sync would remove so many objects from the cluster that it needs a confirmation.
     /// To confirm, send a sync request with `prune`.
@@ -430,7 +443,7 @@ pub struct SourceDiffRow {
     pub action: String,
     /// The file that defines the item; empty if none does.
     pub file: String,
-    /// The caller whose change by hand the sync undoes.
+    /// The caller that has changed the object by hand, if the sync would undo that change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changed_by: Option<String>,
     /// The fields that would change; only if the caller may read objects of this kind.
@@ -449,7 +462,8 @@ pub struct JobSource {
     /// Whether the source would currently undo a manual change of the job, by applying the
     /// repository's definition again.
     pub undoes_changes: bool,
-    /// A warning about what happens to a change by hand.
+    /// A warning about what happens if the job is changed by hand, instead of through the
+    /// repository.
     pub warning: String,
 }
 

@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 pub struct StandingOrderRow {
     /// The order's kind and name, in words.
     pub order: String,
-    /// The order's project; none if it belongs to the cluster.
+    /// The project of the standing order; null if the order belongs to the whole cluster.
     pub project: Option<String>,
     /// The caller that wrote the setting; null if it was written before orch 0.5.0, or without a
     /// token.

@@ -8,25 +8,27 @@ use utoipa::{IntoParams, ToSchema};
 use super::time::Time;
 
 /// A response that describes a topic. A topic is a message queue. A topic belongs to one project,
-/// which can grant access to other projects. Those projects see only their own grants and
-/// subscriptions here.
+/// which can grant access to other projects. In this response, such a project sees only its own
+/// rights and subscriptions. A subscription is a named reader of the topic, through which consumers
+/// get and acknowledge messages.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct TopicRow {
     /// The owning project.
     pub project: String,
     /// The topic's name in its project.
     pub name: String,
-    /// The patterns of the subjects whose messages the topic stores. A subject is the address of a
-    /// message, as in NATS.
+    /// Each message is published to an address, called its subject, as in NATS. The topic stores
+    /// the messages whose subject matches one of these patterns, for example `orders.>`.
     pub subjects: Vec<String>,
     /// The number of stored messages.
     pub messages: u64,
-    /// The size of the stored messages in bytes, as counted against the topic's limit `size`.
+    /// The size of the stored messages in bytes, as counted against the topic's size limit.
     pub bytes: u64,
     /// The configured limit for the size of the stored messages, in bytes.
     pub size: u64,
-    /// A lower limit that applies in practice, if the topic would refuse messages before it reaches
-    /// its configured `size`. Shown only to the project that owns the topic.
+    /// The size at which the topic starts to refuse messages, if a quota or a cluster-wide limit
+    /// makes that lower than the topic's own size limit. Shown only to the project that owns the
+    /// topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<TopicBound>,
     /// The age at which messages expire; none: never.
@@ -37,7 +39,7 @@ pub struct TopicRow {
     /// subscriptions have acknowledged them. `interest`: like `work-queue`, and messages that match
     /// no subscription are not stored.
     pub retention: String,
-    /// The last sequence number that was assigned.
+    /// The sequence number that the topic gave to its most recently stored message.
     pub last_seq: u64,
     /// The number of messages that expired or were dropped before a subscription had acknowledged
     /// them.
@@ -45,11 +47,12 @@ pub struct TopicRow {
     /// The number of attempts to publish a message that were refused, or whose outcome is unknown.
     #[serde(default)]
     pub refused: u64,
-    /// The time, publisher and reason of the last refusal.
+    /// A description of the last refused attempt to publish a message: its time, publisher and
+    /// reason.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_refusal: Option<String>,
-    /// The number of messages that were not stored because they matched no subscription; only with
-    /// the retention policy `interest`.
+    /// The number of messages that were not stored because they matched no subscription; only for a
+    /// topic that is set to discard such messages (the retention policy `interest`).
     #[serde(default)]
     pub skipped: u64,
     /// The rights that other projects have on the topic, by project: `publish`, `subscribe` or
@@ -67,7 +70,8 @@ pub struct TopicRow {
 pub struct TopicBound {
     /// The size in bytes that the topic's stored messages can reach.
     pub bytes: u64,
-    /// The limit that sets this maximum, in words.
+    /// Which other limit restricts the topic, in words: `the project's quota` or
+    /// `the project's part of the cluster's limit`.
     pub set_by: String,
 }
 
@@ -80,9 +84,11 @@ pub struct MessageLimitRow {
     /// The bytes that all projects use.
     pub used: u64,
     /// The total usage in bytes from which the cluster counts as nearly full. From then on, a
-    /// project can add messages only while it uses less than the bytes in the field `share`.
+    /// project can add messages only while it uses less than a per-project allowance (the field
+    /// `share`).
     pub nearly_full: u64,
-    /// The bytes that each project may use even when the cluster is nearly full.
+    /// The bytes of messages that each project may store even when the cluster-wide limit is nearly
+    /// reached.
     pub share: u64,
 }
 
@@ -104,8 +110,9 @@ pub struct SubscriptionRow {
     pub project: String,
     /// The subscription's name in its project.
     pub name: String,
-    /// The patterns of the subjects whose messages the subscription gets; empty if it gets all
-    /// messages.
+    /// Each message is published to an address, called its subject, as in NATS. The subscription
+    /// gets the messages whose subject matches one of these patterns, for example `orders.>`. Empty
+    /// if it gets all messages.
     pub filters: Vec<String>,
     /// The time that a consumer has to acknowledge a delivery.
     pub ack_wait: String,
@@ -114,10 +121,10 @@ pub struct SubscriptionRow {
     pub max_deliver: Option<u32>,
     /// The number of messages that are not acknowledged yet, without dead letters.
     pub backlog: u64,
-    /// The number of messages in the backlog that were delivered to a consumer, and await its
-    /// acknowledgement.
+    /// The number of messages that were delivered to a consumer, and await its acknowledgement.
     pub in_flight: u64,
-    /// The number of messages in the backlog that can't be delivered until their delay has passed.
+    /// The number of unacknowledged messages whose delivery is postponed, because a publisher or a
+    /// consumer has asked for a delay.
     pub delayed: u64,
     /// Messages acknowledged so far.
     pub acked: u64,
@@ -164,7 +171,9 @@ pub struct SubscriptionSettings {
     /// The message of the topic at which the subscription starts: `first` for the oldest, `new` for
     /// the next one that is published, or a sequence number [default: first].
     pub start: Option<String>,
-    /// The patterns of the subjects whose messages the subscription gets [default: all].
+    /// Each message is published to an address, called its subject, as in NATS. The subscription
+    /// gets the messages whose subject matches one of these patterns, for example `orders.>`
+    /// [default: all].
     pub filters: Option<Vec<String>>,
     /// The time that a consumer has to acknowledge a delivery [default: 30s].
     pub ack_wait: Option<String>,
@@ -179,10 +188,11 @@ pub struct SubscriptionSettings {
 pub struct NewMessage {
     /// The body as text.
     pub body: Option<String>,
-    /// The body as any bytes in Base64, instead of `body`.
+    /// The message's body in Base64, for binary data. Use this instead of the text field `body`.
     pub body_base64: Option<String>,
-    /// The message's subject. A subject is the address of a message, as in NATS. It must be one of
-    /// the topic's subjects [default: the topic's first subject].
+    /// The message's subject. A subject is the address to which a message is published, as in NATS,
+    /// for example `orders.new`. It must be one of the subjects that the topic is set to store
+    /// [default: the topic's first subject].
     pub subject: Option<String>,
     /// The ordering key: messages with the same key are delivered one at a time, in order.
     pub key: Option<String>,
@@ -208,8 +218,8 @@ pub struct PublishRequest {
 pub struct PublishRow {
     /// The message's sequence number.
     pub seq: u64,
-    /// Whether the message was dropped because a recent message had the same `id`. If so, `seq` is
-    /// the sequence number of that earlier message.
+    /// Whether the message was dropped because a recent message had the same deduplication ID. If
+    /// so, this confirmation has the sequence number of that earlier message.
     pub duplicate: bool,
 }
 
@@ -224,7 +234,8 @@ pub struct MessageRow {
     pub at: Time,
     /// The project that published the message.
     pub from: String,
-    /// The message's subject.
+    /// The message's subject. A subject is the address to which a message is published, as in NATS,
+    /// for example `orders.new`.
     pub subject: String,
     /// The message's ordering key: messages with the same key are delivered one at a time, in
     /// order.
@@ -262,7 +273,7 @@ pub struct MessageRow {
 /// does not consume them.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct MessageList {
-    /// The messages, oldest first; empty at the end.
+    /// The messages, oldest first; empty if there are no further messages to read.
     pub items: Vec<MessageRow>,
     /// The sequence number to pass as the parameter `from` in order to read the following messages.
     pub next: u64,
@@ -284,17 +295,20 @@ pub struct PullMessages {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct DeliveryAnswer {
-    /// The `receipt` that came with the delivered message.
+    /// The identifier of the delivery. The consumer got it with the message, in the field
+    /// `receipt`.
     pub receipt: String,
     /// What to do with the message. `ack`: it was processed. `nack`: processing failed, so deliver
-    /// it again. `extend`: allow more time to acknowledge it. `term`: make it a dead letter now,
-    /// without further deliveries. `release`: return it without counting this delivery.
+    /// it again. `extend`: allow more time to acknowledge it. `term`: set it aside as unprocessable
+    /// (a dead letter) now, without further deliveries. `release`: return it without counting this
+    /// delivery.
     pub action: String,
-    /// A duration. With the action `nack`, the time until the message is delivered again. With
-    /// `extend`, the time from now that the consumer has to acknowledge the message.
+    /// A duration. If the consumer rejects the message (the action `nack`), this is the time until
+    /// it is delivered again. If the consumer asks for more time (`extend`), this is how long it
+    /// has from now to acknowledge the message.
     pub delay: Option<String>,
-    /// An explanation that is stored with the message if it becomes a dead letter; only with the
-    /// actions `nack` and `term`.
+    /// An explanation that is stored with the message if it is set aside as unprocessable (a dead
+    /// letter). Only for the actions that reject a message, `nack` and `term`.
     pub reason: Option<String>,
 }
 
@@ -333,7 +347,8 @@ pub struct TopicSocketRequest {
     pub id: u64,
     /// Messages to publish.
     pub publish: Option<PublishRequest>,
-    /// A request for the next messages of the subscription.
+    /// A request for the next messages that are waiting for the client in its subscription to the
+    /// topic.
     pub pull: Option<PullMessages>,
     /// Acknowledgements or rejections of messages that were delivered to the client.
     pub settle: Option<SettleRequest>,
@@ -361,10 +376,10 @@ pub struct ReadMessages {
     /// The project on whose behalf the request is made. The default is the topic's project if the
     /// token has the permission there, and otherwise the token's own project.
     pub project: Option<String>,
-    /// The first sequence number [default: the oldest].
+    /// The sequence number of the first message to read [default: the oldest].
     pub from: Option<u64>,
-    /// Starts reading this many sequence numbers before the end of the topic; an alternative to
-    /// `from`.
+    /// Reads only the end of the topic: reading starts this many sequence numbers before the end.
+    /// Use this instead of giving the first sequence number in `from`.
     pub last: Option<u64>,
     /// How long to wait for the first message [default: 0s].
     pub wait: Option<String>,
@@ -381,6 +396,6 @@ pub struct ReadDeadLetters {
     pub project: Option<String>,
     /// The subscription's name, within the project on whose behalf the request is made.
     pub subscription: Option<String>,
-    /// The first sequence number [default: the oldest].
+    /// The sequence number of the first message to read [default: the oldest].
     pub from: Option<u64>,
 }

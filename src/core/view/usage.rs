@@ -33,7 +33,7 @@ pub struct ServicesReply {
     /// The past time that the traffic is shown for; absent if the latest traffic is shown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<Time>,
-    /// The reasons why data is missing.
+    /// The reasons why some of the traffic data is missing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub gaps: Vec<String>,
 }
@@ -92,7 +92,8 @@ pub struct NodeUse {
     /// The time when the node's agent last sent a heartbeat; absent if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_heard: Option<Time>,
-    /// The history of the node's usage; only if the request has the parameter `since`.
+    /// The node's usage over time. Present only if the request asks for it with the parameter
+    /// `since`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<UsageHistory>,
 }
@@ -106,7 +107,7 @@ pub struct AllocationUse {
     pub job: String,
     /// The replica number.
     pub index: u32,
-    /// The allocation.
+    /// The ID of the replica's allocation, such as `a17`.
     pub id: String,
     /// The replica's node.
     pub node: String,
@@ -126,7 +127,8 @@ pub struct AllocationUse {
     /// Reserved memory in bytes.
     #[serde(default)]
     pub memory_reserved: u64,
-    /// The history of the replica's usage; only if the request has the parameter `since`.
+    /// The replica's usage over time. Present only if the request asks for it with the parameter
+    /// `since`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<UsageHistory>,
 }

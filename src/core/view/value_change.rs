@@ -33,8 +33,8 @@ pub struct ValueDeployment {
     /// Whether this request started the deployment. If false, an earlier change of a secret or
     /// variable started it, and that deployment is still in progress or has failed.
     pub restarted: bool,
-    /// Whether the version can't start until a job that it depends on is fixed. The running
-    /// replicas are not restarted meanwhile.
+    /// Whether the job's new version can't start until another job, on which it depends, is fixed.
+    /// The running replicas are not restarted meanwhile.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub blocked: bool,
 }

@@ -11,7 +11,7 @@ use super::value_change::ValueDeployments;
 /// value that the cluster stores under a path.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VariableRow {
-    /// The owning project; empty for the cluster.
+    /// The variable's project; empty if the variable belongs to the whole cluster.
     pub project: String,
     /// The job, if the variable belongs to one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -25,7 +25,7 @@ pub struct VariableRow {
     pub modified_index: u64,
     /// The time when the variable was last written.
     pub modified_at: Time,
-    /// The number of the variable's revision.
+    /// The number of the variable's current revision. Each write makes a numbered revision.
     #[serde(default)]
     pub revision: u64,
     /// Whether the variable's value is JSON.
@@ -61,7 +61,7 @@ pub struct Revision {
     pub revision: u64,
     /// The time when the revision was written.
     pub at: Time,
-    /// The index of the write that created the revision.
+    /// The index, in the cluster's Raft log, of the write that created the revision.
     pub index: u64,
     /// The value as text; absent if the variable was deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -71,7 +71,8 @@ pub struct Revision {
     /// Whether the variable is locked, so that the projects or jobs that inherit it can't override
     /// it.
     pub locked: bool,
-    /// After a rollback, the deployments that bring the value to jobs; absent if there are none.
+    /// The deployments that bring the value to jobs. Only in the response to rolling the variable
+    /// back to an earlier value, and absent if there are none.
     #[serde(default, skip_serializing_if = "ValueDeployments::is_empty")]
     pub deployments: ValueDeployments,
 }
@@ -104,7 +105,7 @@ pub struct Source {
     pub name: String,
     /// The variable's path.
     pub path: String,
-    /// The variable's revision.
+    /// The number of the variable's revision. Each write makes a numbered revision.
     pub revision: u64,
     /// The variable's value for the key.
     #[schema(value_type = Object)]

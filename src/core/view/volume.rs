@@ -8,7 +8,8 @@ use crate::model::volume_move::InactiveStatus;
 use crate::open_enum::open_enum;
 use crate::time::Time;
 
-/// A volume on one node, in a response that lists volumes.
+/// A volume on one node, in a response that lists volumes. An anonymous volume is one that a
+/// container gets without a name, as for a `VOLUME` of its image.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VolumeRow {
     /// The volume's name in the container engine, such as Docker.
@@ -19,7 +20,7 @@ pub struct VolumeRow {
     pub node: String,
     /// The size of the volume's files in bytes; null if they were not measured.
     pub size: Option<u64>,
-    /// The jobs that have the volume on this node, also stopped ones.
+    /// The jobs that use the volume on this node, including stopped jobs.
     pub used_by: Vec<String>,
     /// Whether a container mounts the volume, or a job that is not stopped needs it now.
     pub in_use: bool,
@@ -62,7 +63,7 @@ pub struct CopyRecord {
     /// Whether the volume has no other copy.
     pub only_copy: bool,
     /// The replicas that are tied to this copy, and so run on its node, for example `shop/db.0`.
-    /// Replicas of purged jobs are included.
+    /// Replicas of jobs that were deleted (purged) are included.
     pub replicas: Vec<String>,
     /// The replica that last mounted the copy for writing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -76,8 +77,9 @@ pub struct CopyRecord {
     /// A warning with what an operator should know or do.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
-    /// How and when the copy came to its node; absent if the copy dates from before the cluster was
-    /// upgraded to version 5 of its log format.
+    /// How and when the copy came to its node. Absent if the copy was created before the cluster
+    /// had storage format 5. A cluster has that format once all its servers run release 0.5 or
+    /// later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<CopyOriginRow>,
     /// Whether this copy has reappeared after its jobs had continued without it. That can happen
@@ -86,7 +88,8 @@ pub struct CopyRecord {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub returned: bool,
     /// The volume's most recent former copies, newest first. A former copy was moved away or lost.
-    /// If a page lists the volume several times, only the first of those rows has this field.
+    /// If one page of the list of volumes has several copies of this volume, only the first of them
+    /// has this field.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_copies: Vec<FormerCopyRow>,
 }
@@ -121,8 +124,9 @@ pub struct FormerCopyRow {
     /// The size of the copy's files in bytes; absent if they were not measured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub size: Option<u64>,
-    /// How and when the copy came to its node; absent if the copy dates from before the cluster was
-    /// upgraded to version 5 of its log format.
+    /// How and when the copy came to its node. Absent if the copy was created before the cluster
+    /// had storage format 5. A cluster has that format once all its servers run release 0.5 or
+    /// later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<CopyOriginRow>,
     /// The replica that last mounted the copy for writing.
@@ -159,7 +163,8 @@ open_enum! {
 open_enum! {
     /// Why a copy of a volume no longer exists. A copy is the volume's data on one node. `moved`:
     /// the data went to another node. Otherwise the copy was lost, and then `replaced` by another
-    /// copy, `reset` by an operator, or `removed` from the cluster's records.
+    /// copy, `reset` by an operator so that its jobs start without the data, or `removed` from the
+    /// cluster's records.
     FormerCopyState {
         /// Its data was moved to another node.
         Moved = "moved",
@@ -288,7 +293,7 @@ pub struct UnansweredNode {
     pub node: String,
     /// The reason why the node did not answer.
     pub reason: String,
-    /// Whether jobs are known to have volumes on this node that the list would have included.
+    /// Whether jobs are known to have volumes on this node that match the request.
     pub has_data: bool,
 }
 
@@ -297,7 +302,7 @@ pub struct UnansweredNode {
 pub struct VolumePage {
     /// The volumes. More pages can follow even if this list is empty.
     pub items: Vec<VolumeRow>,
-    /// The nodes of this page that did not answer.
+    /// The nodes that were asked for their volumes for this page, but did not answer.
     pub unanswered: Vec<UnansweredNode>,
     /// The `?cursor=` of the next page; absent on the last page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -346,13 +351,15 @@ pub struct RemoveVolume {
     pub project: Option<String>,
     /// The volume's node.
     pub node: String,
-    /// Whether the request is about the volume for tasks that run as host processes. Needed only if
-    /// the node also has a container volume of the same name.
+    /// A node can have two volumes of the same name: one for containers, and one for tasks that run
+    /// as host processes. True selects the one for host processes. Needed only if the node has
+    /// both.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub process: bool,
     /// Whether to respond with 202 as soon as the removal is recorded, instead of waiting until it
-    /// is done. Ignored while the cluster's log format is older than version 5, and if the volume's
-    /// data is already gone. Servers up to release 0.4.0 refuse this parameter with 400.
+    /// is done. Ignored if the volume's data is already gone. Also ignored until the cluster has
+    /// storage format 5. A cluster has that format once all its servers run release 0.5 or later.
+    /// Servers up to release 0.4.0 refuse this parameter with 400.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub detach: bool,
 }
@@ -365,8 +372,9 @@ pub struct SaveVolume {
     pub project: Option<String>,
     /// The volume's node.
     pub node: String,
-    /// Whether the request is about the volume for tasks that run as host processes. Needed only if
-    /// the node also has a container volume of the same name.
+    /// A node can have two volumes of the same name: one for containers, and one for tasks that run
+    /// as host processes. True selects the one for host processes. Needed only if the node has
+    /// both.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub process: bool,
     /// Whether to save the volume without pausing the tasks that use it.
@@ -382,8 +390,9 @@ pub struct RestoreVolume {
     pub project: Option<String>,
     /// The volume's node.
     pub node: String,
-    /// Whether the request is about the volume for tasks that run as host processes. Needed only if
-    /// the node also has a container volume of the same name.
+    /// A node can have two volumes of the same name: one for containers, and one for tasks that run
+    /// as host processes. True selects the one for host processes. Needed only if the node has
+    /// both.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub process: bool,
     /// Whether to only check that the volume can be restored on the node; needs no body.

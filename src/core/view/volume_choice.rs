@@ -11,17 +11,18 @@ use utoipa::ToSchema;
 pub struct UseVolume {
     /// The node that has the copy to use.
     pub node: String,
-    /// Whether the request is about the volume for tasks that run as host processes. Needed only if
-    /// the node also has a container volume of the same name.
+    /// A node can have two volumes of the same name: one for containers, and one for tasks that run
+    /// as host processes. True selects the one for host processes. Needed only if the node has
+    /// both.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub process: bool,
     /// Whether the jobs may start on the chosen node even though they leave data behind on another
     /// node: in anonymous volumes, host directories, or volumes with a volume driver.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_empty: bool,
-    /// Which data to keep after an unfinished move of the volume back to this node. This matters
-    /// only if the cluster has lost the outcome of that move. The node then has both its outdated
-    /// copy and the moved data, and the request is refused without this field.
+    /// Which data to keep if the chosen node has both an outdated copy of the volume and data that
+    /// was being moved back to it. That happens only if the cluster has lost the record of how that
+    /// move ended. The request is then refused without this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_move: Option<LostMoveEnd>,
     /// Whether to only check the request and return what it would do, without changing anything.

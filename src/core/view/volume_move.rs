@@ -15,16 +15,17 @@ pub struct MoveRequest {
     pub from: String,
     /// The new node.
     pub to: String,
-    /// Whether the request is about the volume for tasks that run as host processes. Needed only if
-    /// the node also has a container volume of the same name.
+    /// A node can have two volumes of the same name: one for containers, and one for tasks that run
+    /// as host processes. True selects the one for host processes. Needed only if the node has
+    /// both.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub process: bool,
     /// The bandwidth limit in bytes a second, for example `20Mi` [default: no limit].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bandwidth: Option<String>,
-    /// Whether to write directly into the outdated data that an earlier move of these volumes left
-    /// on the new node. That saves the disk space for a second copy, but the outdated data is lost
-    /// if the move fails.
+    /// The new node may still have outdated data of these volumes, left there by an earlier move.
+    /// If true, the move writes directly over that data. That saves the disk space for a second
+    /// copy, but the outdated data is lost if the move fails.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub overwrite: bool,
     /// Whether to change nothing, and only check that the move is possible, measure the volumes,
@@ -55,7 +56,7 @@ pub struct MovePlan {
     /// The new node.
     pub to: String,
     /// The volumes that move: the requested volume, and the other named volumes of the jobs that
-    /// move. A dry run also lists their anonymous volumes.
+    /// move. A dry run also lists those jobs' anonymous (unnamed) volumes.
     pub volumes: Vec<PlannedVolume>,
     /// The jobs that move. They are stopped while the last changes of the data are copied, and run
     /// on the new node afterwards.
@@ -156,14 +157,14 @@ open_enum! {
 /// to another node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DrainVolume {
-    /// The volume's name in the container engine. An anonymous volume that is deleted with its
-    /// container appears as `REPLICA:PATH`. The name `(anonymous)` stands for all anonymous volumes
-    /// that have not been checked yet.
+    /// The volume's name in the container engine. An unnamed (anonymous) volume that is deleted
+    /// with its container appears as `REPLICA:PATH`: its replica and its mount path. The name
+    /// `(anonymous)` stands for all unnamed volumes that the drain has not examined yet.
     pub name: String,
     /// The volume's project.
     pub project: String,
-    /// The node to which the volume moves. While the volume is still being checked, this is the
-    /// node that is being drained. Absent if the volume can't move.
+    /// The node to which the volume moves. While the drain is still examining the volume, this is
+    /// the drained node itself. Absent if the volume can't move.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<String>,
     /// The volume's progress, or why it can't move.

@@ -28,8 +28,8 @@ pub struct OperationRow {
     /// The volumes that the operation changes. They become available to jobs all together or not at
     /// all.
     pub volumes: Vec<OperationVolumeRow>,
-    /// The operation's state. It has fully succeeded only if the state is `done` and none of its
-    /// volumes lists unreadable paths in `unread`.
+    /// The operation's state. It has fully succeeded only if the state is `done`, and none of its
+    /// volumes lists paths that could not be restored (the volume's field `unread`).
     pub status: OperationState,
     /// The operation's progress, or what it waits for, in words.
     pub message: String,
@@ -38,8 +38,8 @@ pub struct OperationRow {
     /// The reason why the operation has failed, or was last interrupted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
-    /// A code for the failure in `error`; only if the node's agent has answered a removal or an
-    /// upload with that error.
+    /// A machine-readable code for why the operation has failed. Present only if the node's agent
+    /// has answered the removal of a volume, or the upload of a file, with an error.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error_code: Option<OperationErrorCode>,
     /// The bytes that the operation has written so far.
@@ -79,7 +79,7 @@ pub struct OperationVolumeRow {
 pub struct InProgressRow {
     /// The kind of the work.
     pub kind: VolumeWorkKind,
-    /// The ID of the move, the run or the operation.
+    /// The ID of the move, the backup run or the operation.
     pub id: u64,
     /// The project of the work.
     pub project: String,

@@ -16,27 +16,29 @@ pub struct RecoverVolumes {
     /// volumes that must be on the same node as them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,
-    /// Whether to recover the missing volumes of all projects. The caller then needs its
-    /// permissions for the whole cluster.
+    /// Whether to recover the missing volumes of all projects. The caller then needs the
+    /// permissions for a recovery in the whole cluster, not just in one project.
     pub all_projects: bool,
     /// The node on which all volumes are recovered [default: for each volume, a node on which its
     /// jobs can run].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
-    /// Whether jobs may start without anonymous volumes that can't be recovered.
+    /// Whether jobs may start without the data of their anonymous (unnamed) volumes, if that can't
+    /// be recovered.
     pub allow_empty: bool,
     /// Whether to recover a volume from a damaged backup snapshot, with only the files that can
     /// still be read.
     pub allow_damaged: bool,
-    /// Whether to only return the plan.
+    /// Whether to only return the plan for the recovery, without starting it.
     pub dry_run: bool,
-    /// The list `volumes` from the response to an earlier dry run. If given, the request is refused
-    /// if it would start any recovery other than those in the list.
+    /// The planned recoveries that the caller has reviewed: the list `volumes` from the response to
+    /// an earlier dry run. If given, the request is refused if it would start any recovery other
+    /// than those in the list.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shown: Option<Vec<RecoveredVolume>>,
-    /// Whether to recover only the volumes that the field `shown` lists, and ignore other missing
-    /// volumes. Use this to split a large plan into several requests. The field `batches` in the
-    /// response to a dry run says how to split it.
+    /// Whether to recover only the volumes that this request lists (in the field `shown`, copied
+    /// from a dry run), and ignore other missing volumes. Use this to split a large plan into
+    /// several requests. The field `batches` in the response to a dry run says how to split it.
     pub only_shown: bool,
 }
 
@@ -46,10 +48,11 @@ pub struct RecoverVolumes {
 pub struct VolumeRecovery {
     /// The missing volumes.
     pub volumes: Vec<RecoveredVolume>,
-    /// How to split the plan into requests. Each number says how many of the volumes with the
-    /// status `planned`, taken in their order, one request can start. If there are several numbers,
-    /// send each group of volumes as `shown`, with `only_shown` set, after the operations of the
-    /// previous request have ended.
+    /// The sizes of the groups in which the planned volumes have to be recovered, because one
+    /// request can start only so many. The groups take the volumes with the status `planned` in
+    /// order. If there are several groups, send one request for each: list its volumes in the
+    /// request's field `shown`, and set `only_shown`. Wait for the operations of one request to end
+    /// before sending the next.
     pub batches: Vec<usize>,
     /// Whether the plan covers every missing volume. This does not mean that the recovery has
     /// ended. False if a volume is left out, or if an unreadable backup repository may have further
@@ -73,8 +76,8 @@ pub struct RecoveredVolume {
     pub project: String,
     /// The node that had the volume's data before it went missing.
     pub from: String,
-    /// Which of the volume's copies on the node `from` is missing, counted from 0. A node can have
-    /// several copies if each replica has its own.
+    /// The number of the missing copy of the volume, counted from 0 among the copies on the node
+    /// that had the data. A node can have several copies of a volume if each replica has its own.
     pub number: u32,
     /// What the plan does with the volume.
     pub status: RecoveredVolumeState,

@@ -26,7 +26,8 @@ pub struct ZkStat {
     pub created_at: Time,
     /// The time when the znode's data last changed.
     pub modified_at: Time,
-    /// The version of the znode's data, for `?version=`.
+    /// The version of the znode's data. Pass it as `?version=` to change the znode only if its data
+    /// has not changed since.
     pub version: i32,
     /// The number of changes of the znode's children.
     pub cversion: i32,
@@ -61,9 +62,11 @@ open_enum! {
 pub struct ZkAcl {
     /// The permissions as letters: c(reate), d(elete), r(ead), w(rite), a(dmin).
     pub perms: String,
-    /// The scheme: `world`, `digest`, `ip`, `x509`, `sasl`.
+    /// The authentication scheme by which the identity is recognized: `world`, `digest`, `ip`,
+    /// `x509`, `sasl`.
     pub scheme: String,
-    /// The identity within the scheme.
+    /// The identity that gets the permissions. Its form depends on the entry's authentication
+    /// scheme: for example, it is an IP address for the scheme `ip`.
     pub id: String,
 }
 
@@ -103,7 +106,7 @@ pub struct ZkWritten {
     pub created: bool,
     /// The znode's new version.
     pub version: i32,
-    /// The zxid of the change.
+    /// The ID of the ZooKeeper transaction (zxid) that made the change.
     pub zxid: String,
 }
 
@@ -141,7 +144,8 @@ pub struct ZkTreeRow {
 pub struct ZkTree {
     /// The znodes, parents first.
     pub rows: Vec<ZkTreeRow>,
-    /// Whether rows were left out because of the limit.
+    /// Whether some znodes were left out, because the response has reached its maximum number of
+    /// rows.
     pub cut: bool,
 }
 
@@ -149,9 +153,9 @@ pub struct ZkTree {
 /// called a znode.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkSummary {
-    /// The newest zxid.
+    /// The ID of the newest ZooKeeper transaction (zxid).
     pub zxid: String,
-    /// The digest of the tree, as computed by ZooKeeper 3.6 and later.
+    /// The checksum (digest) of the tree, as computed by ZooKeeper 3.6 and later.
     pub digest: String,
     /// Number of znodes.
     pub nodes: u64,
@@ -161,7 +165,8 @@ pub struct ZkSummary {
     pub acls: u64,
     /// Number of sessions.
     pub sessions: u64,
-    /// The number of imported sessions that wait for their clients to reconnect.
+    /// The number of sessions that were imported from a ZooKeeper ensemble, and whose clients have
+    /// not reconnected to orch yet.
     #[serde(default)]
     pub waiting_sessions: u64,
     /// Number of ephemeral znodes.
@@ -185,15 +190,17 @@ pub struct ZkSession {
     pub state: ZkSessionState,
     /// The session's timeout in milliseconds.
     pub timeout_ms: i32,
-    /// For a session in the state `waiting`, the milliseconds that its client has at least left to
-    /// reconnect. The countdown starts again when the cluster gets a new leader.
+    /// The minimum time in milliseconds that the client still has to reconnect. Only for a session
+    /// that was imported from a ZooKeeper ensemble, and whose client has not reconnected to orch
+    /// yet. The countdown starts again when the cluster gets a new leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time_left_ms: Option<u64>,
     /// The number of the session's ephemeral znodes.
     pub ephemerals: u64,
-    /// The paths of the session's first ten ephemeral znodes; long paths are shortened. A session
-    /// in the state `revoked` lists parent znodes instead. No ephemeral znode can be created below
-    /// those parents while the session has that state.
+    /// The paths of the session's first ten ephemeral znodes; long paths are shortened. If
+    /// restoring a snapshot of the cluster's state has ended the session (the state `revoked`), the
+    /// parents of those znodes are listed instead. No ephemeral znode can be created below those
+    /// parents while the session has that state.
     pub ephemeral_paths: Vec<String>,
 }
 
@@ -237,7 +244,8 @@ pub struct ZkClients {
 /// or client sessions, that need an operator.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkWarning {
-    /// The subject of the warning: `migration NAME` or `revoked sessions`.
+    /// What the warning is about: `migration NAME`, or `revoked sessions` for sessions that were
+    /// ended by restoring a snapshot of the cluster's state.
     pub subject: String,
     /// The problem in words.
     pub sentence: String,
@@ -256,7 +264,7 @@ pub struct ZkChange {
     pub change: String,
     /// The znode's path.
     pub path: String,
-    /// The zxid of the change.
+    /// The ID of the ZooKeeper transaction (zxid) that made the change.
     pub zxid: String,
 }
 
@@ -288,12 +296,13 @@ pub struct ZkMember {
 /// A response that describes an import of znodes from ZooKeeper. The ZooKeeper side is called the
 /// source. The import builds a separate tree in orch, called the copy. A live migration is an
 /// import that keeps following the source until the cutover. At the cutover, the copy replaces the
-/// tree that orch serves, and clients switch to orch.
+/// tree that orch serves, and clients switch to orch. A zxid is the ID of a ZooKeeper transaction.
+/// A digest is ZooKeeper's checksum of a tree.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkImportRow {
     /// The import's name.
     pub name: String,
-    /// The source of the import.
+    /// A text that identifies the source, from which the import copies.
     pub source: String,
     /// Whether the import is a live migration, which follows the source until the cutover.
     pub live: bool,
@@ -315,12 +324,12 @@ pub struct ZkImportRow {
     pub ports_seen: Vec<ZkPortSeen>,
     /// The servers of the source ensemble, from its `/zookeeper/config`.
     pub members: Vec<ZkMember>,
-    /// The number of the next chunk that the import expects. The source's data is uploaded as rows,
-    /// in numbered chunks.
+    /// The source's data is uploaded to orch in numbered chunks. This is the number of the next
+    /// chunk that the import expects.
     pub next_chunk: u64,
     /// The newest zxid of the copy.
     pub zxid: String,
-    /// The digest of the copy. A digest is ZooKeeper's checksum of a tree.
+    /// The digest of the copy.
     pub digest: String,
     /// The digest of the copy as ZooKeeper servers compute it if their character set is ASCII.
     pub digest_ascii: String,
@@ -345,7 +354,7 @@ pub struct ZkImportRow {
     /// Number of transactions applied to the copy.
     pub transactions: u64,
     /// The number of verified transactions. A transaction is verified if the copy and the source
-    /// have the same digest after it. A digest is ZooKeeper's checksum of a tree.
+    /// have the same digest after it.
     pub proven: u64,
     /// The number of transactions after which the checksums of the copy and of the source differed.
     pub mismatches: u64,
@@ -355,8 +364,8 @@ pub struct ZkImportRow {
     /// The zxid at which the copy was last verified by comparing it with a second, fresh copy of
     /// the source.
     pub compared_at: Option<String>,
-    /// The zxid at which a comparison with a fresh copy of the source was requested; null once that
-    /// comparison is done.
+    /// The copy can be verified by comparing it with a second, fresh copy of the source. This is
+    /// the zxid at which such a comparison was requested; null once it is done.
     pub compare_since: Option<String>,
     /// The newest known zxid of the source.
     pub source_zxid: String,
@@ -364,7 +373,8 @@ pub struct ZkImportRow {
     pub lag_transactions: Option<u64>,
     /// The lag of the copy in milliseconds; 0 if it is up to date.
     pub lag_ms: u64,
-    /// How many times the source has reported its newest zxid in a ping.
+    /// The number of heartbeats received from the source. In each, the source reports its newest
+    /// zxid.
     pub heard: u64,
     /// The shortest session timeout in the copy, in milliseconds.
     pub shortest_timeout_ms: Option<i32>,
@@ -385,7 +395,7 @@ pub struct ZkImportRow {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clients: Option<ZkClients>,
     /// The totals of the znodes that were added from the copy to the tree that orch serves. Only in
-    /// the response to a request with the step `merge`.
+    /// the response to a request to add them (the step `merge`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub merged: Option<ZkMerged>,
 }
@@ -420,13 +430,14 @@ pub struct ZkMerged {
 /// A request that starts, advances or ends an import of znodes from ZooKeeper. The field `step`
 /// selects the action. The ZooKeeper side is called the source. The import builds a separate tree
 /// in orch, called the copy. At the cutover, the copy replaces the tree that orch serves to
-/// clients. Alternatively, a merge adds the copy's znodes to that tree.
+/// clients. Alternatively, a merge adds the copy's znodes to that tree. A zxid is the ID of a
+/// ZooKeeper transaction.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "step", rename_all = "snake_case", deny_unknown_fields)]
 pub enum ZkStep {
     /// Starts the import, or resumes it if the source is the same.
     Start {
-        /// The source of the import.
+        /// A text that identifies the source, from which the import copies.
         source: String,
         /// Whether to follow the source until the cutover.
         #[serde(default)]
@@ -440,7 +451,7 @@ pub enum ZkStep {
         /// The import's current `generation`. That counter increases whenever the import starts
         /// over. The step is refused if the import has another value.
         generation: u64,
-        /// The reason; may be empty.
+        /// The reason for starting over; may be empty.
         #[serde(default)]
         why: String,
     },
@@ -451,7 +462,8 @@ pub enum ZkStep {
         generation: u64,
         /// The newest zxid that the copy certainly contains, for example `0x1f`.
         zxid: String,
-        /// Whether the copy may contain some transactions that are newer than `zxid`.
+        /// Whether the source may have changed while it was being read. The copy may then contain
+        /// some transactions that are newer than the zxid that this request reports.
         fuzzy: bool,
     },
     /// Reports that the copy is consistent now. The source may have changed while it was being
@@ -503,9 +515,9 @@ pub enum ZkStep {
         /// over. The step is refused if the import has another value.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         generation: Option<u64>,
-        /// The path in the served tree at which the copied znodes are added. Missing parents are
-        /// created. If the path is `/`, the root keeps its own data and ACL, unless the whole copy
-        /// is merged.
+        /// The path at which the copied znodes are added, in the tree that orch serves to clients.
+        /// Missing parents are created. If the path is `/`, the root keeps its own data and ACL,
+        /// unless the whole copy is merged.
         at: String,
         /// The path of the subtree of the copy that is merged.
         only: String,
@@ -518,17 +530,17 @@ pub enum ZkStep {
     Finish,
     /// Rolls a migration back: clients return to the source ensemble.
     RolledBack,
-    /// Aborts the import. After an aborted live migration the ZooKeeper endpoint stays closed,
-    /// since the clients still use the source.
+    /// Aborts the import. If the import was following the source live, orch keeps refusing
+    /// ZooKeeper clients, since they still use the source.
     Abort {
-        /// The reason.
+        /// The reason for aborting the import.
         reason: String,
         /// The import's current `generation`. That counter increases whenever the import starts
         /// over. The step is refused if the import has another value.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         generation: Option<u64>,
-        /// Whether to open the ZooKeeper endpoint to clients, with the tree that orch has; also
-        /// possible after the import was aborted.
+        /// Whether orch starts to accept ZooKeeper clients, and serves them the tree that it
+        /// already has. This can also be requested after the import was aborted.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         open: bool,
     },

@@ -10,7 +10,8 @@ use utoipa::ToSchema;
 /// is the port on which an orch server serves ZooKeeper clients.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkServers {
-    /// The version of the Raft log's data format that the cluster uses.
+    /// The version of the storage format that the cluster uses for its state. It is the newest
+    /// format that all servers support. Release 0.5 supports format 5.
     pub format: u32,
     /// The servers, ordered by name.
     pub servers: Vec<ZkServer>,
@@ -111,8 +112,9 @@ pub struct ZkSource {
     pub settings: BTreeMap<String, String>,
     /// The settings that the ensemble's servers reported when the migration started.
     pub observed: BTreeMap<String, String>,
-    /// The properties of the data that was copied from the ensemble. Null until the copy is
-    /// complete, and again after the cutover, when clients have switched to orch.
+    /// The properties of the data that was copied from the ensemble, such as its session timeouts
+    /// and ACL schemes. Null until copying is complete, and again once clients have switched to
+    /// orch.
     pub contents: Option<ZkContents>,
 }
 
@@ -126,7 +128,7 @@ pub struct ZkContents {
     pub shortest_timeout_ms: Option<i32>,
     /// The longest timeout of the sessions.
     pub longest_timeout_ms: Option<i32>,
-    /// The path of the largest znode, shortened.
+    /// The path of the largest znode. A long path is shortened.
     pub largest_path: String,
     /// The size in bytes of the request that a client would send to write the current data of the
     /// largest znode. The servers' maximum request size has to allow it.
