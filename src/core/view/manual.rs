@@ -23,7 +23,7 @@ pub struct ManualRow {
     /// contents.
     #[serde(default)]
     pub part: String,
-    /// Other names of the page.
+    /// Alternative names by which the page can also be requested.
     #[serde(default)]
     pub aliases: Vec<String>,
     /// The page's title.

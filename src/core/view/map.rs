@@ -11,7 +11,7 @@ use super::time::Time;
 /// them, and the network connections between jobs.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct MapReply {
-    /// The time of the sample that this map shows. The cluster is sampled every 15 seconds.
+    /// The point in time that this map shows. orch records the data for the map every 15 seconds.
     pub at: Time,
     /// The nodes, ordered by name.
     pub nodes: Vec<MapNode>,
@@ -64,8 +64,9 @@ pub struct MapConnection {
     /// The job that opens the connections. The placeholder `(proxy)` stands for clients that
     /// connect through a proxy, and that orch can't identify as a job.
     pub job: String,
-    /// The destination: `PROJECT/JOB`, an address outside of the cluster, or `(proxy)` if the service
-    /// behind a proxy is not known.
+    /// The destination of the connections: a job as `PROJECT/JOB`, or an address outside of the
+    /// cluster. It is `(proxy)` if the connections go to a proxy, and orch doesn't know to which
+    /// service the proxy forwards them.
     pub to: String,
     /// Number of established connections.
     pub open: u64,

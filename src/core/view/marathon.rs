@@ -27,7 +27,8 @@ pub struct AnonymousCaller {
     pub at: Time,
     /// The method and path of the caller's last recorded request.
     pub request: String,
-    /// The role with which the caller's request was served. Absent if the request was refused.
+    /// The role (a named set of permissions) that orch granted to the caller for its last recorded
+    /// request. Absent if the request was refused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<String>,
 }

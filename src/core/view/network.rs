@@ -12,7 +12,7 @@ pub struct NetworkRow {
     pub project: String,
     /// The network's name in job files.
     pub name: String,
-    /// The allocations on the network, by address.
+    /// The allocations on the network, ordered by their IP addresses.
     pub members: Vec<NetworkMemberRow>,
     /// The network's service addresses: stable IP addresses that each lead to the ready replicas of
     /// a job, or to one particular replica.
@@ -33,10 +33,11 @@ pub struct NetworkServiceRow {
     pub job: String,
     /// The address.
     pub address: String,
-    /// The names that resolve to the address.
+    /// The DNS names that resolve to this service address.
     pub names: Vec<String>,
-    /// If the address belongs to a single replica, that replica's number; the address leads to it
-    /// while it is ready. Null if the address leads to all ready replicas of the job.
+    /// The number of the replica, if this address is for a single replica. The address leads to
+    /// that replica while the replica is ready. Null if the address leads to all ready replicas of
+    /// the job.
     #[serde(default)]
     pub replica: Option<u32>,
 }
@@ -58,7 +59,7 @@ pub struct NetworkMemberRow {
     pub address: String,
     /// The further DNS names of the allocation on this network, besides the name of its job.
     pub aliases: Vec<String>,
-    /// Whether the job's name resolves to this allocation.
+    /// Whether the allocation is ready for traffic, so that the DNS name of its job leads to it.
     pub ready: bool,
 }
 
@@ -68,7 +69,7 @@ pub struct NetworkMemberRow {
 pub struct TunnelList {
     /// The address range of all cluster networks.
     pub range: String,
-    /// All nodes, by name.
+    /// The tunnel of each node, ordered by the node's name.
     pub items: Vec<TunnelRow>,
 }
 
@@ -106,11 +107,12 @@ pub struct TunnelRow {
 pub struct PathRow {
     /// The sending node.
     pub from: String,
-    /// The node to which the test traffic was sent. It is the sending node itself if the fault is
-    /// within that node's host. Null if the test could not run.
+    /// The node to which the test traffic was sent. If the test has found a fault within the
+    /// sender's own host, this field names the sending node instead. Null if the test could not
+    /// run.
     pub to: Option<String>,
     /// The round trip in microseconds, if the path works.
     pub round_trip_micros: Option<u64>,
-    /// The problem, and its likely cause.
+    /// What is wrong with the connection between the two nodes, and the likely cause.
     pub problem: Option<String>,
 }

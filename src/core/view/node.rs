@@ -19,11 +19,13 @@ pub struct NodeRow {
     /// The ID of the data directory of the node's agent, as 16 hexadecimal digits. The ID is stored
     /// in that directory.
     pub id: String,
-    /// The node's state; `degraded`: its host has a fault; `suspect`: heartbeats are missing.
+    /// The node's state. `degraded` means that its host has a fault. `suspect` means that its
+    /// agent's heartbeats are missing, but that the node does not count as lost yet.
     pub state: NodeRowState,
-    /// The reason for the state; empty when ready.
+    /// The reason why the node is in its current state. Empty if the node is ready.
     pub reason: String,
-    /// A stable, machine-readable code for the explanation in `reason`, if there is one.
+    /// A stable, machine-readable code for the reason why the node is in its current state, if that
+    /// reason has a code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
     /// Whether new work may be placed on the node.
@@ -32,15 +34,17 @@ pub struct NodeRow {
     pub class: String,
     /// The address at which the node's ports are published.
     pub address: String,
-    /// Detected attributes and those set by the operator.
+    /// The node's attributes, by name. They include those that the agent has detected, and those
+    /// that the operator has set.
     pub attributes: BTreeMap<String, String>,
-    /// Total resources for jobs.
+    /// The total resources that the node offers to jobs.
     pub resources: Resources,
-    /// Reserved resources.
+    /// The resources that the allocations on the node have reserved.
     pub allocated: Resources,
     /// The number of allocations that have not ended.
     pub allocations: u32,
-    /// Available runtimes: `docker`, `process`.
+    /// The ways in which the node can run tasks: `docker` for containers, and `process` for
+    /// processes of the host.
     pub runtimes: Vec<String>,
     /// The version of the node's agent.
     pub version: String,
@@ -93,24 +97,25 @@ pub struct NodeStatus {
     /// The node's summary, with the same fields as in the list of nodes.
     #[serde(flatten)]
     pub row: NodeRow,
-    /// The names of the features that the node's agent supports. Absent for agents up to version
-    /// 0.4, and while the cluster uses a log format older than 5.
+    /// The names of the features that the node's agent supports. Absent if the agent runs release
+    /// 0.4 or older. Also absent until the cluster has storage format 5, which it has once all its
+    /// servers run release 0.5 or later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub capabilities: Option<Vec<String>>,
-    /// Directories from which host paths may be mounted.
+    /// The directories of the node's host under which jobs may mount files and directories.
     pub volume_roots: Vec<String>,
-    /// First and last host port for jobs.
+    /// The first and the last port of the range from which jobs get their ports on the node's host.
     #[schema(value_type = Vec<u16>)]
     pub port_range: (u16, u16),
     /// The node's drain; absent if it is not draining.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drain: Option<DrainRow>,
-    /// Warnings about draining this node. They name the anonymous volumes that stay behind unless
-    /// the drain is requested with `move_volumes`, and the services that may get a different image
-    /// when they move to another node.
+    /// Warnings about draining this node, which moves its replicas to other nodes. Some warnings
+    /// name anonymous (unnamed) volumes, which stay behind unless the drain request sets
+    /// `move_volumes`. Others name services that may get a different image on another node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub drain_warnings: Vec<String>,
-    /// The last measured usage; absent if its agent is not connected.
+    /// The node's last measured resource usage. Absent if the node's agent is not connected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub usage: Option<NodeUsage>,
     /// The node's allocations that have not ended.
@@ -127,7 +132,8 @@ pub struct DrainRow {
     /// drain has no deadline.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline: Option<Time>,
-    /// Whether the deadline has passed.
+    /// Whether the drain's deadline has passed. At the deadline, all allocations that are still on
+    /// the node are stopped.
     #[serde(default)]
     pub overdue: bool,
     /// The allocations on the node that have not ended yet. Those that can't move are listed first.
@@ -177,7 +183,8 @@ pub struct NodeUsage {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct EligibilityRequest {
-    /// Whether the node accepts new work; `true` also ends a drain.
+    /// Whether new replicas may be placed on the node. `true` also ends a drain, which is the
+    /// moving of replicas off the node.
     pub eligible: bool,
 }
 
@@ -189,9 +196,9 @@ pub struct DrainRequest {
     /// on the node are stopped at once [default: never].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline: Option<String>,
-    /// Whether to move the data of named volumes to other nodes together with their jobs. Volumes
-    /// that job files mark as `disposable` are not moved. If this is false, only volumes that job
-    /// files mark with `move: auto` are moved.
+    /// Whether to move the data of named volumes to other nodes together with their jobs. If true,
+    /// all named volumes move, except those that job files mark as `disposable`. If false, only the
+    /// volumes that job files mark with `move: auto` move.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub move_volumes: bool,
 }

@@ -23,7 +23,8 @@ pub struct NotificationOwner {
 }
 
 /// Where and how notifications about alerts are sent, in a request to create or replace a receiver.
-/// These settings are stored encrypted, and the API never returns them.
+/// A receiver is a destination for such notifications, such as a webhook or email addresses. These
+/// settings are stored encrypted, and the API never returns them.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ReceiverDestination {
@@ -37,10 +38,10 @@ pub struct ReceiverDestination {
     pub email: Vec<String>,
     /// The mail server, as HOST:PORT.
     pub smtp: String,
-    /// The sender [default: the first recipient].
+    /// The sender's address in notification emails [default: the first recipient].
     pub smtp_from: String,
-    /// The encryption of mail: `starttls`, `tls` or `none` [default: tls on port 465, none on
-    /// loopback, else starttls].
+    /// How the connection to the mail server is encrypted: `starttls`, `tls` or `none` [default:
+    /// tls if the server's port is 465, none for a loopback address, otherwise starttls].
     pub smtp_tls: String,
     /// The user at the mail server.
     pub smtp_user: String,
@@ -52,7 +53,8 @@ pub struct ReceiverDestination {
     /// Further headers of each request, for example `Authorization`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub headers: BTreeMap<String, String>,
-    /// The template of a webhook's body [default: Alertmanager's JSON].
+    /// A Go template for the body of the requests that a webhook receives [default: the JSON that
+    /// Prometheus Alertmanager sends].
     #[serde(skip_serializing_if = "String::is_empty")]
     pub template: String,
     /// For a webhook, the template of the URL that is called when alerts are resolved [default: the
@@ -109,8 +111,8 @@ pub struct PutReceiver {
     pub local: bool,
     /// The labels that an alert must all have for the receiver to get it.
     pub matchers: BTreeMap<String, String>,
-    /// Further conditions on an alert's labels, which it must meet for the receiver to get it. They
-    /// use Alertmanager's syntax, for example `severity=~"page|critical"`.
+    /// Conditions on an alert's labels. The receiver gets only the alerts that meet them. The
+    /// conditions use Alertmanager's syntax, for example `severity=~"page|critical"`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub filters: Vec<String>,
     /// The labels by which alerts are grouped: alerts with the same values share a notification
@@ -122,8 +124,8 @@ pub struct PutReceiver {
     /// The minimum time between two notifications about changes in the same group of alerts
     /// [default: 30s].
     pub group_interval: Option<String>,
-    /// The time after which a notification is repeated [default: 4h; for alertmanager and
-    /// heartbeat: 1m].
+    /// The time after which a notification is sent again [default: 4h; 1m for receivers of the
+    /// types alertmanager and heartbeat].
     pub repeat_interval: Option<String>,
 }
 
@@ -142,11 +144,12 @@ pub struct ReceiverRow {
     pub state: ReceiverState,
     /// The labels that an alert must all have for the receiver to get it.
     pub matchers: BTreeMap<String, String>,
-    /// Further conditions on an alert's labels, which it must meet for the receiver to get it. They
-    /// use Alertmanager's syntax, for example `severity=~"page|critical"`.
+    /// Conditions on an alert's labels. The receiver gets only the alerts that meet them. The
+    /// conditions use Alertmanager's syntax, for example `severity=~"page|critical"`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub filters: Vec<String>,
-    /// The labels by which alerts are grouped.
+    /// The names of the labels by which alerts are grouped. Alerts with the same values for these
+    /// labels share a notification.
     pub group_by: Vec<String>,
     /// How long orch waits after an alert has changed before notifying, so that changes of other
     /// alerts in the same group go into the same notification.
@@ -155,21 +158,20 @@ pub struct ReceiverRow {
     pub group_interval: String,
     /// The time after which a notification is repeated.
     pub repeat_interval: String,
-    /// The number of alerts for which a notification to the receiver is still outstanding. The
-    /// notification reports that the alert fires or is resolved. Alerts whose notifications are
-    /// suppressed, for example by a silence, count too.
+    /// The number of alerts of which the receiver has yet to be told that they fire or are
+    /// resolved. Alerts whose notifications are suppressed, for example by a silence, count too.
     pub queued: u64,
     /// The number of notifications about resolved alerts that were discarded because the receiver's
     /// queue was full.
     pub dropped: u64,
-    /// The time of the last delivery.
+    /// The time when a notification was last delivered to the receiver.
     pub delivered_at: Option<Time>,
-    /// The time of the last failure.
+    /// The time when the delivery of a notification to the receiver last failed.
     pub failed_at: Option<Time>,
     /// The reason why the receiver is failing.
     pub error: Option<String>,
-    /// Warnings about label conditions in `matchers` or `filters` that probably don't select the
-    /// intended alerts.
+    /// Warnings about conditions on alert labels that are probably written wrongly, so that they
+    /// don't select the intended alerts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
@@ -198,8 +200,8 @@ pub struct PutSilence {
     pub alert: String,
     /// The labels that an alert must all have to be silenced.
     pub matchers: BTreeMap<String, String>,
-    /// Further conditions on an alert's labels, which it must meet to be silenced. They use
-    /// Alertmanager's syntax, for example `severity=~"page|critical"`.
+    /// Conditions on an alert's labels. Only the alerts that meet them are silenced. The conditions
+    /// use Alertmanager's syntax, for example `severity=~"page|critical"`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub filters: Vec<String>,
     /// The time when the silence begins [default: now].
@@ -223,8 +225,8 @@ pub struct SilenceRow {
     pub alert: String,
     /// The labels that an alert must all have to be silenced.
     pub matchers: BTreeMap<String, String>,
-    /// Further conditions on an alert's labels, which it must meet to be silenced. They use
-    /// Alertmanager's syntax, for example `severity=~"page|critical"`.
+    /// Conditions on an alert's labels. Only the alerts that meet them are silenced. The conditions
+    /// use Alertmanager's syntax, for example `severity=~"page|critical"`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub filters: Vec<String>,
     /// The time when the silence begins. Absent if it began as soon as it was created.
@@ -238,8 +240,8 @@ pub struct SilenceRow {
     pub comment: String,
     /// The number of firing alerts that the silence matches.
     pub firing: u64,
-    /// Warnings about label conditions in `matchers` or `filters` that probably don't select the
-    /// intended alerts.
+    /// Warnings about conditions on alert labels that are probably written wrongly, so that they
+    /// don't select the intended alerts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }

@@ -50,9 +50,10 @@ pub struct JobPlan {
     /// node already has a volume of that name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub new_volumes: Vec<String>,
-    /// The container images that the job would run on the first nodes that get its replicas. For a
-    /// workflow or for unplaced replicas, the list covers the nodes that could run them. An image
-    /// name is left out if it is resolved at a registry at each start.
+    /// The container images that the job would run, for each node. The list covers the nodes on
+    /// which the first replicas would be placed. For a workflow, or for replicas that get no node,
+    /// it covers the nodes that could run them. An image is left out if its name is looked up at a
+    /// registry each time a task starts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub images: Vec<PlannedImage>,
 }
@@ -61,21 +62,23 @@ pub struct JobPlan {
 /// plan. A plan is a dry run that shows what submitting a job file would change.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub struct PlannedImage {
-    /// The name in the job file.
+    /// The image's name, as written in the job file.
     pub name: String,
     /// The node.
     pub node: String,
-    /// The image's ID on the node. The same image can have different IDs in different kinds of
-    /// image store. Absent if the image is not known; `problem` then says why.
+    /// The image's ID on the node. The same image can have another ID on a node whose container
+    /// engine stores images differently. Absent if orch can't tell which image the node would use.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
     /// The image's digest in its registry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<String>,
-    /// A hash of the image's layers and configuration, which is the same in all image stores.
+    /// A hash of the image's layers and configuration, which is the same on all nodes, however
+    /// their container engines store images.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fingerprint: Option<String>,
-    /// Why the image is not known, for example that the node lacks it.
+    /// The reason why orch can't tell which image the node would use, for example that the node
+    /// lacks the image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
 }
@@ -92,7 +95,8 @@ pub struct VolumePlanReply {
 /// The response to a dry run that checks what would keep the jobs of a job file from starting.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub struct StartPlanReply {
-    /// Why no node could run a job or one of its steps; empty if each fits a node.
+    /// The reasons why no node could run a job, or a step of a workflow. Empty if every job and
+    /// step fits on some node.
     pub placement: Vec<String>,
     /// The reasons why a workflow's triggers, such as its schedule, would start no run, for example
     /// because the workflow is paused.

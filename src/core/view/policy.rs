@@ -17,7 +17,9 @@ pub struct PolicyRow {
     /// The project to whose jobs the policy applies. Absent if it applies to all projects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
-    /// The policy's rules.
+    /// The policy's rules. Each is an object as in the policy's file, for example
+    /// `{"min_replicas": 2}`. Its optional key `message` has a text to show when the rule refuses a
+    /// job.
     #[schema(value_type = Vec<Object>)]
     pub rules: Vec<Map<String, Value>>,
     /// The external image scanner that must approve each image of a job, if the policy has one. The
@@ -90,7 +92,8 @@ pub struct PolicyTest {
     pub versions: u64,
     /// The violations of the policies' rules, ordered by job, newest version first.
     pub refusals: Vec<PolicyRefusal>,
-    /// The number of further refusals that are not listed.
+    /// The number of further violations that the test has found, but that this response does not
+    /// list.
     pub more: u64,
 }
 

@@ -11,7 +11,8 @@ use crate::open_enum::open_enum;
 #[derive(Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PutPool {
-    /// The class of the pool's nodes; all nodes of this class belong to the pool.
+    /// The node class that defines the pool. A class is a label that a node gets from its agent's
+    /// flag `--class`. All nodes of this class belong to the pool.
     pub class: String,
     /// The minimum number of nodes [default: 0].
     #[serde(default)]
@@ -27,7 +28,8 @@ pub struct PutPool {
     pub grow_after: Option<String>,
     /// How long a node must be unneeded before orch drains it to shrink the pool [default: 5m].
     pub shrink_after: Option<String>,
-    /// How long a node may take to join, to stop, or to reconnect [default: 10m].
+    /// How long orch waits for a requested node to join the cluster, for a node to stop, or for a
+    /// lost node to reconnect [default: 10m].
     pub boot_timeout: Option<String>,
     /// How long the drain of an unneeded node may take before orch cancels the drain
     /// [default: 10m].
@@ -41,7 +43,8 @@ pub struct PutPool {
 pub struct PoolRow {
     /// The pool's name.
     pub name: String,
-    /// The class of the pool's nodes.
+    /// The node class that defines the pool. A class is a label that a node gets from its agent's
+    /// flag `--class`. All nodes of this class belong to the pool.
     pub class: String,
     /// The pool's state.
     pub state: PoolRowState,
@@ -66,13 +69,14 @@ pub struct PoolRow {
     pub grow_after: String,
     /// How long a node must be unneeded before orch drains it to shrink the pool.
     pub shrink_after: String,
-    /// How long a node may take to join, to stop, or to reconnect.
+    /// How long orch waits for a requested node to join the cluster, for a node to stop, or for a
+    /// lost node to reconnect.
     pub boot_timeout: String,
     /// How long the drain of an unneeded node may take before orch cancels the drain.
     pub drain_timeout: String,
-    /// The reason why the pool grows, or does not.
+    /// An explanation of why the pool is adding nodes, or why it is not.
     pub growth: String,
-    /// The reason why the pool shrinks, or does not.
+    /// An explanation of why the pool is removing nodes, or why it is not.
     pub shrinking: String,
     /// Warnings about what needs an operator.
     pub warnings: Vec<String>,

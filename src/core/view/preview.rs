@@ -9,7 +9,8 @@ use crate::source::SourceRowState;
 
 /// The settings for previews of Git branches. A preview is a temporary project that runs the jobs
 /// of one branch. Previews belong to a source, which is a Git repository that the cluster deploys
-/// from. Setting previews requires the permission write:project.
+/// from. Each preview's project copies its settings from another project, called the template
+/// project. Configuring previews requires the permission `write:project`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PreviewSettings {
@@ -19,8 +20,8 @@ pub struct PreviewSettings {
     /// project of the source].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub like: Option<String>,
-    /// The quota of each preview's project [default: cpu=2,memory=4Gi,replicas=20,jobs=20]. Where
-    /// the template project that `like` names has a lower quota, that is the default instead.
+    /// The quota of each preview's project [default: cpu=2,memory=4Gi,replicas=20,jobs=20]. If the
+    /// template project has a lower limit for a resource, that limit is the default instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max: Option<String>,
     /// How long each preview stays after its last commit [default: 3d].
@@ -29,14 +30,15 @@ pub struct PreviewSettings {
     /// The maximum number of previews that exist at once [default: 10].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u32>,
-    /// The domain of the previews' host names [default: localhost].
+    /// The domain of the previews' host names. In a preview, a job's host name `www.example.org`
+    /// becomes `www-PROJECT.DOMAIN`, where PROJECT is the preview's project [default: localhost].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub domain: Option<String>,
     /// Whether scheduled workflows also run on their schedules in previews.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub schedules: bool,
-    /// Whether previews get the secrets of the template project that `like` names. If so, the
-    /// template must not be the source's own project.
+    /// Whether previews also get the secrets of the template project. If so, the template project
+    /// must not be the project that owns the source.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub secrets: bool,
 }
@@ -48,15 +50,15 @@ pub struct PreviewSettings {
 pub struct PreviewRow {
     /// The branch's name.
     pub branch: String,
-    /// The project that runs the branch's preview. This project has its own source, which follows
-    /// the branch. That source has the same name as the source that created the preview.
+    /// The temporary project that runs the branch's preview. To deploy the branch, orch creates a
+    /// source in this project, and names it after the original source.
     pub project: String,
     /// The ID of the branch's newest commit.
     pub commit: String,
-    /// The state of the source that deploys the branch in the preview's project. If the preview has
-    /// no such source, the state is `waiting`, `refused` or `ended`, and `message` says why.
+    /// The preview's state. While the preview exists, this is the state of the source that deploys
+    /// the branch into the preview's project. Otherwise it is `waiting`, `refused` or `ended`.
     pub state: SourceRowState,
-    /// The reason for the state.
+    /// The reason why the preview is in its current state.
     pub message: String,
     /// The preview's host names.
     pub hosts: Vec<String>,

@@ -6,8 +6,8 @@ use utoipa::ToSchema;
 /// An error response, as `application/problem+json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ProblemDetails {
-    /// The problem's type as a URI: `urn:orch:problem:` followed by the error code that is in
-    /// `code`.
+    /// The problem's type as a URI: `urn:orch:problem:` followed by the error's code, for example
+    /// `urn:orch:problem:not_found`.
     pub r#type: String,
     /// A short, general description of this kind of error.
     pub title: String,
@@ -18,15 +18,16 @@ pub struct ProblemDetails {
     /// A stable code: `not_found`, `conflict`, `invalid`, `too_large`, `key_reused`,
     /// `name_taken`, `no_leader`, `outcome_unknown`, `stopping`, …
     pub code: String,
-    /// A more specific code than `code` for why a change was refused, such as `tree_not_empty`.
-    /// Only some refusals have one.
+    /// A machine-readable code for the specific reason why a change was refused, such as
+    /// `tree_not_empty`. Only some refusals have one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
     /// Each problem in a job file or request body, with its position.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<FieldProblem>,
-    /// The smallest event index from which a stream of events can still be resumed. Present only if
-    /// the request tried to resume a stream from a position that is no longer available.
+    /// The oldest position (event number) from which a stream of events can still be resumed.
+    /// Present only if the request tried to resume a stream from a position that is no longer
+    /// available.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oldest_index: Option<u64>,
 }

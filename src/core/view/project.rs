@@ -24,7 +24,7 @@ pub struct ProjectRow {
     pub state: ProjectRowState,
     /// The time since which the project has its state.
     pub state_since: Time,
-    /// The project's purpose; may be empty.
+    /// A free text that describes the project's purpose. It may be empty.
     pub description: String,
     /// The project's labels.
     pub labels: BTreeMap<String, String>,
@@ -39,8 +39,8 @@ pub struct ProjectRow {
     /// Placement constraints for all jobs of the project, for example `node.class == gpu`. The jobs
     /// run only on nodes that match all of them.
     pub nodes: Vec<String>,
-    /// Whether the nodes that match the project's constraints (in `nodes`) are reserved for it, so
-    /// that jobs of other projects don't run there.
+    /// Whether the project has its nodes to itself, so that jobs of other projects don't run there.
+    /// Its nodes are those that match the placement constraints in the project's setting `nodes`.
     pub exclusive: bool,
     /// Whether the project is isolated from other projects on the same nodes. If so, its tasks
     /// without an image run as a separate Unix user. Its named volumes also get a prefix, so their
@@ -58,12 +58,13 @@ pub struct ProjectRow {
     /// reserves, divided by its `weight`. Among replicas of equal priority, those of the project
     /// with the lowest share are placed first.
     pub share: f64,
-    /// The amounts that the project reserves and may reserve: `cpu`, `memory`, `disk`, `gpu`,
-    /// `replicas`, `jobs`, `volumes`, `messages`, `images`.
+    /// For each resource, how much the project reserves and how much it may reserve. The keys are
+    /// `cpu`, `memory`, `disk`, `gpu`, `replicas`, `jobs`, `volumes`, `messages` (bytes stored in
+    /// message queues) and `images` (bytes of images pushed to the cluster).
     pub quota: BTreeMap<String, QuotaRow>,
-    /// The number of replicas that are not placed.
+    /// The number of the project's replicas that wait to be placed on a node.
     pub waiting: u32,
-    /// The problem that needs attention; may be empty.
+    /// A description of a problem with the project that needs attention. Empty if there is none.
     pub message: String,
     /// The time when the project was created.
     pub created_at: Time,
@@ -99,16 +100,18 @@ impl From<ProjectState> for ProjectRowState {
 }
 
 /// A project's quota for one resource, and how much of that resource the project reserves. Amounts
-/// are in cores for CPU, and in bytes for sizes. Other amounts are counts.
+/// are in cores for CPU, and in bytes for sizes. Other amounts are counts. A project can have a
+/// guarantee: an amount that it gets whatever other projects run.
 #[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 pub struct QuotaRow {
     /// The amount that is reserved now.
     pub reserved: f64,
-    /// The part of the reserved amount that the project's guarantee does not cover. Replicas that
-    /// use it can be preempted. Reported only for `cpu`, `memory`, `disk` and `gpu`.
+    /// The amount that the project reserves beyond its guarantee. Replicas that use this amount can
+    /// be preempted, that is, stopped to make room for others. Reported only for `cpu`, `memory`,
+    /// `disk` and `gpu`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub borrowed: Option<f64>,
-    /// The amount that the project is configured to get, whatever other projects run.
+    /// The project's guarantee for this resource, as it is configured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub guaranteed: Option<f64>,
     /// The amount that is actually guaranteed at present. Guarantees shrink in proportion when the
@@ -127,26 +130,27 @@ pub struct ProjectStatus {
     /// The project's summary, with the same fields as in the list of projects.
     #[serde(flatten)]
     pub row: ProjectRow,
-    /// Jobs with replicas that are not placed, by priority and age.
+    /// The jobs that have replicas waiting for a node, ordered by priority and age.
     pub waiting_jobs: Vec<WaitingJob>,
     /// The project's budget, which limits what the runs of its workflows may spend, with the
     /// spending in the current period. Not set if the project has no budget.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub budget: Option<Spending>,
-    /// The policies that apply to the project's jobs.
+    /// The names of the admission policies that apply to the project's jobs. Such a policy has
+    /// rules that a job must meet to be accepted.
     pub policies: Vec<String>,
-    /// Host names, URL paths, volumes and networks, each with the project that owns it. The list
-    /// begins with the names that are shared by this project or with it. Some of the project's
-    /// other names follow.
+    /// The host names, URL paths, volumes and networks that this project owns, or that other
+    /// projects share with it. Shared ones are listed first. The list may omit some that are not
+    /// shared.
     #[serde(default)]
     pub names: Vec<NameRow>,
     /// The number of further host names, paths, volumes and networks that the project owns, but
-    /// that are left out of the list `names`.
+    /// that this response does not list.
     #[serde(default)]
     pub more_names: u64,
-    /// The exceptions that the project's existing jobs have. An exception lets a job keep a setting
-    /// that would be refused for a new job. The job already had the setting when the cluster began
-    /// to check tokens and to separate projects.
+    /// The settings that existing jobs of the project may keep, although a new job would be refused
+    /// for them. The jobs already had these settings before the cluster began to enforce
+    /// permissions and to separate projects.
     #[serde(default)]
     pub exceptions: Vec<ExceptionRow>,
 }
@@ -212,17 +216,17 @@ pub struct NameRequest {
 }
 
 /// An exception for one existing job, in the status of a project. An exception lets a job keep a
-/// setting that would be refused for a new job. The job already had the setting when the cluster
-/// began to check tokens and to separate projects. An example is a host name that another project
-/// owns.
+/// setting that would be refused for a new job. The job already had the setting before the cluster
+/// began to enforce permissions and to separate projects. An example of such a setting is a host
+/// name that another project owns.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ExceptionRow {
     /// The job's project.
     pub project: String,
     /// The job.
     pub job: String,
-    /// What the job may keep, in words. The text is written to follow the job's name, with which it
-    /// forms a sentence.
+    /// The setting that the job may keep, as a phrase about the job, for example
+    /// `uses the network of the host`.
     pub keeps: String,
     /// The permission that would be needed to submit a new job with the same setting. Empty if the
     /// exception is the use of a name, such as a host name, that another project owns.
@@ -239,7 +243,7 @@ pub struct WaitingJob {
     pub replicas: u32,
     /// The job's priority.
     pub priority: u8,
-    /// The time when the job's version was submitted.
+    /// The time when the job's current version was submitted.
     pub since: Time,
     /// The reason why the replicas wait.
     pub reason: String,
@@ -289,8 +293,8 @@ pub struct ProjectRequest {
     /// Placement constraints for all jobs of the project, for example `node.class == gpu`. The jobs
     /// run only on nodes that match all of them.
     pub nodes: Option<Vec<String>>,
-    /// Whether the nodes that match the project's constraints (in `nodes`) are reserved for it, so
-    /// that jobs of other projects don't run there.
+    /// Whether the project has its nodes to itself, so that jobs of other projects don't run there.
+    /// Its nodes are those that match the placement constraints in the project's setting `nodes`.
     pub exclusive: Option<bool>,
     /// Whether the project is isolated from other projects on the same nodes. If so, its tasks
     /// without an image run as a separate Unix user. Its named volumes also get a prefix, so their
@@ -301,12 +305,13 @@ pub struct ProjectRequest {
     /// Otherwise the project shares one namespace with other projects.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub own_ids: Option<bool>,
-    /// The project's guaranteed resources: `cpu`, `memory`, `disk`, `gpu`.
+    /// The amounts of resources that the project gets whatever other projects run. The keys are
+    /// `cpu`, `memory`, `disk` and `gpu`.
     #[schema(value_type = BTreeMap<String, Amount>)]
     pub guaranteed: BTreeMap<String, Option<Amount>>,
     /// The upper limits of the project's quota. The keys are `cpu`, `memory`, `disk`, `gpu`,
-    /// `replicas`, `jobs`, `volumes`, `messages` (bytes stored in topics) and `images` (bytes of
-    /// pushed images).
+    /// `replicas`, `jobs`, `volumes`, `messages` (bytes stored in message queues) and `images`
+    /// (bytes of images pushed to the cluster).
     #[schema(value_type = BTreeMap<String, Amount>)]
     pub max: BTreeMap<String, Option<Amount>>,
     /// The project's weight when projects compete for capacity beyond their guaranteed resources. A
@@ -338,9 +343,9 @@ pub struct DeleteProject {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ProjectUsageQuery {
-    /// The start of the reported time (RFC 3339) [default: 30 days before `until`].
+    /// The start of the period that the report covers (RFC 3339) [default: 30 days before its end].
     pub since: Option<String>,
-    /// The end of the reported time [default: now].
+    /// The end of the period that the report covers [default: now].
     pub until: Option<String>,
     /// Whether to return CSV instead of JSON [default: false].
     pub csv: bool,
@@ -352,18 +357,19 @@ pub struct ProjectUsageQuery {
 pub struct ProjectUsage {
     /// The project.
     pub project: String,
-    /// The start of the reported time.
+    /// The start of the period that the report covers.
     pub since: Time,
-    /// The end of the reported time.
+    /// The end of the period that the report covers.
     pub until: Time,
     /// The usage of each job, including deleted jobs.
     pub jobs: BTreeMap<String, Hours>,
     /// The sum of the usage of all jobs.
     pub total: Hours,
-    /// The prices in the cluster's variable `orch/prices`, if that exists.
+    /// The hourly prices of resources, from which the report calculates costs. An operator sets
+    /// them in the cluster-wide variable `orch/prices`. Absent if that variable does not exist.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prices: Option<Prices>,
-    /// The reasons why data is missing.
+    /// The reasons why data is missing from the report.
     pub gaps: Vec<String>,
 }
 
@@ -381,7 +387,8 @@ pub struct Hours {
     pub memory_gib_hours_used: f64,
     /// GPU hours.
     pub gpu_hours: f64,
-    /// The price of what was reserved.
+    /// The cost of the reserved resources, at the hourly prices that an operator has set in the
+    /// cluster-wide variable `orch/prices`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cost: Option<f64>,
 }

@@ -30,9 +30,9 @@ pub struct ProxyRow {
     pub requests: f64,
     /// The proxy's ports.
     pub ports: Vec<ProxyPort>,
-    /// The proxy's problems in words, each with its remedy. They name jobs that the proxy can't
-    /// reach, jobs whose last change it has not received, and replicas to which it no longer reuses
-    /// connections.
+    /// Descriptions of the proxy's problems, each with its remedy. For example, the proxy can't
+    /// reach a job, has not received a job's last change, or has stopped reusing its connections to
+    /// a replica.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<String>,
 }
@@ -57,8 +57,8 @@ pub struct ProxyList {
 pub struct ProxyPort {
     /// The port.
     pub port: u16,
-    /// The port's purpose: `http`, `https`, or `PROJECT/JOB:PORT` if the proxy forwards it to that
-    /// port of a service.
+    /// What the port is used for. The value is `http` or `https` for web traffic. It is
+    /// `PROJECT/JOB:PORT` if the proxy forwards the port's traffic to one port of one service.
     pub what: String,
     /// The reason why the proxy could not open the port. Absent if the port is open.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -76,9 +76,9 @@ pub struct CertificateRow {
     /// Where the certificate comes from: `given` if an operator has supplied it, or `acme` if orch
     /// orders it from a certificate authority through the ACME protocol.
     pub origin: String,
-    /// The state of the certificate. If the host name has no certificate yet, or its renewal has
-    /// begun, this is the state of the request for a new one (the ACME order). It is `skipped` if
-    /// orch requests no certificate for the name.
+    /// The state of the certificate. While orch is obtaining or renewing the certificate, this is
+    /// instead the state of its request to the certificate authority. It is `skipped` if orch
+    /// requests no certificate for the host name.
     #[serde(default)]
     pub state: CertificateState,
     /// The authority that has signed the certificate.

@@ -12,7 +12,7 @@ pub enum ConsistencyChoice {
     /// A read that includes every write acknowledged before it.
     #[default]
     Linearizable,
-    /// The state of this server, which may lag.
+    /// A read of the answering server's own state, which may lack the latest writes.
     Stale,
 }
 
@@ -207,7 +207,7 @@ pub struct ListAllocations {
     pub job: Option<String>,
     /// Only allocations on this node.
     pub node: Option<String>,
-    /// Whether to include ended allocations that were replaced.
+    /// Whether to also list the allocations that have ended and were replaced by newer ones.
     pub all: bool,
     /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
@@ -226,7 +226,7 @@ pub struct ListDeployments {
     pub project: Option<String>,
     /// Only this job.
     pub job: Option<String>,
-    /// Only active deployments.
+    /// Only deployments that have not ended.
     pub active: bool,
     /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
@@ -264,7 +264,7 @@ pub struct ReadEndpoints {
     pub project: Option<String>,
     /// Only this port, by name.
     pub port: Option<String>,
-    /// Whether to keep the stream open and send changes.
+    /// Whether to keep the response open as a stream, and send each change of the endpoints.
     pub follow: bool,
     /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
@@ -278,14 +278,14 @@ pub struct ReadEndpoints {
 pub struct ListVariables {
     /// Only this project.
     pub project: Option<String>,
-    /// The name of a job in `project`. If given, the request is about that job's own variables
-    /// instead of the project's.
+    /// The name of a job in the request's project. If given, the request is about that job's own
+    /// variables instead of the project's variables.
     pub job: Option<String>,
     /// Whether the request is about the cluster-wide variables, which all projects inherit, instead
     /// of a project's variables.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub cluster: bool,
-    /// Only paths with this prefix.
+    /// Only variables whose path begins with this prefix.
     pub prefix: Option<String>,
     /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
@@ -304,8 +304,8 @@ pub struct Submit {
     /// changed are then replaced.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub pull: bool,
-    /// The version that the job must currently have; 0: the job must not exist. Requires a job file
-    /// with one job.
+    /// Makes the submission conditional: it succeeds only if the job's current version is this
+    /// number. With 0, the job must not exist yet. The job file must define exactly one job.
     pub if_version: Option<u64>,
     /// The project for jobs whose job file names no project [default: default].
     pub project: Option<String>,
@@ -384,19 +384,21 @@ pub struct ReadSpec {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct Exec {
-    /// The command and its arguments, one parameter each.
+    /// The command and its arguments. Repeat this query parameter for the command and for each
+    /// argument, in order.
     pub command: Vec<String>,
     /// The task [default: the first one].
     pub task: Option<String>,
     /// Whether to allocate a terminal.
     pub tty: bool,
-    /// Whether to send standard input.
+    /// Whether the client sends standard input to the command.
     pub stdin: bool,
     /// Width of the terminal in characters.
     pub columns: Option<u32>,
     /// Height of the terminal in lines.
     pub rows: Option<u32>,
-    /// Environment variables as NAME=VALUE, one parameter each.
+    /// Environment variables for the command, as NAME=VALUE. Repeat this query parameter for each
+    /// variable.
     pub env: Vec<String>,
     /// The user, as USER or USER:GROUP, with names or numbers [default: the task's].
     pub user: Option<String>,
@@ -463,25 +465,28 @@ pub struct Forward {
 pub struct WriteVariable {
     /// The project [default: default].
     pub project: Option<String>,
-    /// Changes the variable only if its `modified_index` still has this value (compare-and-set).
-    /// With 0, the variable must not exist.
+    /// Makes the change conditional (compare-and-set). Pass the `modified_index` that you got when
+    /// you read the variable. The change succeeds only if the variable was not modified since. With
+    /// 0, the variable must not exist.
     pub if_index: Option<u64>,
-    /// The name of a job in `project`. If given, the request is about that job's own variables
-    /// instead of the project's.
+    /// The name of a job in the request's project. If given, the request is about that job's own
+    /// variables instead of the project's variables.
     pub job: Option<String>,
     /// Whether the request is about the cluster-wide variables, which all projects inherit, instead
     /// of a project's variables.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub cluster: bool,
-    /// Whether the value is JSON instead of text. A JSON object is merged with the object that is
-    /// inherited from the project or the cluster, and `null` removes an inherited value.
+    /// Whether the value is JSON instead of text. A job inherits the variables of its project, and
+    /// a project those of the cluster. A JSON object is merged with the inherited object at the
+    /// same path, and `null` removes an inherited value.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub json: bool,
     /// Whether to lock the variable, so that the projects or jobs that inherit it can't override it
     /// [default: the lock stays as it is].
     pub lock: Option<bool>,
-    /// Whether the response must list every deployment that brings the new value to a job. If so,
-    /// the HTTP status is 503 while those deployments are not known yet.
+    /// Changing a variable can start deployments of the jobs that use it. If this is true, the
+    /// response must list all of those deployments. The HTTP status is then 503 if they are not
+    /// known yet.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub deployments: bool,
 }
@@ -494,8 +499,8 @@ pub struct WriteVariable {
 pub struct ReadVariable {
     /// The project [default: default].
     pub project: Option<String>,
-    /// The name of a job in `project`. If given, the request is about that job's own variables
-    /// instead of the project's.
+    /// The name of a job in the request's project. If given, the request is about that job's own
+    /// variables instead of the project's variables.
     pub job: Option<String>,
     /// Whether the request is about the cluster-wide variables, which all projects inherit, instead
     /// of a project's variables.
@@ -513,8 +518,8 @@ pub struct ReadVariable {
 pub struct RollbackVariable {
     /// The project [default: default].
     pub project: Option<String>,
-    /// The name of a job in `project`. If given, the request is about that job's own variables
-    /// instead of the project's.
+    /// The name of a job in the request's project. If given, the request is about that job's own
+    /// variables instead of the project's variables.
     pub job: Option<String>,
     /// Whether the request is about the cluster-wide variables, which all projects inherit, instead
     /// of a project's variables.
@@ -523,8 +528,9 @@ pub struct RollbackVariable {
     /// The number of the revision whose value the variable gets again [default: the revision before
     /// the latest].
     pub to: Option<u64>,
-    /// Whether the response must list every deployment that brings the new value to a job. If so,
-    /// the HTTP status is 503 while those deployments are not known yet.
+    /// Changing a variable can start deployments of the jobs that use it. If this is true, the
+    /// response must list all of those deployments. The HTTP status is then 503 if they are not
+    /// known yet.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub deployments: bool,
 }
@@ -571,7 +577,8 @@ pub struct RestoreSnapshot {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct EventsQuery {
-    /// Only events after this index [default: new events; with follow=false, all that are kept].
+    /// Only events whose number (their field `index`) is greater than this. Without it, a stream
+    /// has only new events, and a request with `follow=false` gets all events that are kept.
     pub since: Option<u64>,
     /// Only events since this time (RFC 3339).
     pub since_time: Option<String>,
@@ -585,21 +592,28 @@ pub struct EventsQuery {
     pub find: Option<String>,
     /// Whether to return only events that report a failure.
     pub failures: bool,
-    /// Only events whose field `kind` has one of these comma-separated values.
+    /// Only events about these kinds of objects, separated by commas. The values are those of an
+    /// event's field `kind`.
     pub kind: Option<String>,
-    /// Only events whose field `change` has one of these comma-separated values.
+    /// Only events that report one of these changes, separated by commas. The values are those of
+    /// an event's field `change`, for example `started`.
     pub change: Option<String>,
-    /// Only events up to this time (RFC 3339); needs `follow=false`.
+    /// Only events up to this time (RFC 3339). Allowed only if streaming is turned off with
+    /// `follow=false`.
     pub until_time: Option<String>,
-    /// Only events before this index; needs `follow=false`.
+    /// Only events whose number (their field `index`) is less than this. Allowed only if streaming
+    /// is turned off with `follow=false`.
     pub before: Option<u64>,
-    /// Whether to return the newest events instead of the oldest; needs `follow=false`.
+    /// Whether to return the newest events instead of the oldest. Allowed only if streaming is
+    /// turned off with `follow=false`.
     pub last: bool,
     /// Whether to keep the stream open and send new events [default: true].
     pub follow: Option<bool>,
-    /// Maximum number of rows, with `follow=false`.
+    /// The maximum number of events to return. It applies only if streaming is turned off with
+    /// `follow=false`.
     pub limit: Option<usize>,
-    /// The consistency of the read, with `follow=false` [default: linearizable].
+    /// The consistency of the read. It applies only if streaming is turned off with `follow=false`
+    /// [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
@@ -635,7 +649,8 @@ pub struct ReadZkNode {
 pub struct WriteZkNode {
     /// The path of the znode.
     pub path: String,
-    /// The version that the znode must have.
+    /// Makes the request conditional: it succeeds only if the znode's current version is this
+    /// number.
     pub version: Option<i32>,
     /// Whether to create the znode if it does not exist.
     pub create: bool,
@@ -660,7 +675,8 @@ pub struct RemoveServer {
 pub struct RemoveZkNode {
     /// The path of the znode.
     pub path: String,
-    /// The version that the znode must have.
+    /// Makes the request conditional: it succeeds only if the znode's current version is this
+    /// number.
     pub version: Option<i32>,
     /// Whether to also delete all znodes below this one.
     pub recursive: bool,
@@ -720,8 +736,8 @@ pub struct WatchZk {
     pub path: Option<String>,
     /// Whether to include all znodes below this one.
     pub recursive: bool,
-    /// Only changes after this position in the log of znode changes, as given by the `position` of
-    /// an earlier change [default: only new changes].
+    /// Resumes an earlier stream. Pass the field `position` of the last change that you received,
+    /// to get only the changes after it [default: only new changes].
     pub since: Option<u64>,
 }
 
@@ -730,8 +746,8 @@ pub struct WatchZk {
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ZkRowsQuery {
-    /// The current `generation` of the import that receives the rows. That counter increases
-    /// whenever the import starts over.
+    /// The import's current generation, as its status reports it. The generation is a counter that
+    /// increases whenever the import starts over.
     pub generation: u64,
     /// The number of the first chunk in the body.
     #[serde(default)]
@@ -743,10 +759,10 @@ pub struct ZkRowsQuery {
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ZkTransactionsQuery {
-    /// The current `generation` of the import that receives the transactions. That counter
+    /// The import's current generation, as its status reports it. The generation is a counter that
     /// increases whenever the import starts over.
     pub generation: u64,
-    /// The newest zxid that the import's copy of the znode tree has so far, for example `0x1f`. The
-    /// transactions in the body follow this zxid.
+    /// The ID (zxid) of the last ZooKeeper transaction that the import's copy already contains, for
+    /// example `0x1f`. The transactions in the body are those that follow it.
     pub after: String,
 }

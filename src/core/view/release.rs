@@ -25,8 +25,8 @@ use super::time::Time;
 pub struct ReleaseRequest {
     /// The job files; at least one.
     pub files: Vec<ReleaseFile>,
-    /// The jobs to stop once the jobs in `files` are up, each as `PROJECT/JOB`, or as `JOB` for the
-    /// project `default`.
+    /// The jobs to stop once the submitted jobs are up. Each is written as `PROJECT/JOB`, or as
+    /// `JOB` for the project `default`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub removes: Vec<String>,
     /// Whether the cluster undoes the whole release if one of its jobs fails, by returning the jobs
@@ -37,13 +37,15 @@ pub struct ReleaseRequest {
     /// changed are then replaced.
     #[serde(default)]
     pub pull: bool,
-    /// Pins images that were pushed to the cluster: a map from image name to a map from platform to
-    /// digest, as the push returned them. The jobs of the image's project get exactly these
-    /// digests, even if another image was pushed under the same name meanwhile.
+    /// The exact images to use, for images that were pushed to the cluster beforehand. Each key is
+    /// an image name. Its value maps each platform to the digest that the push returned. Jobs in
+    /// the project that owns the image run these digests, even if another image was pushed under
+    /// the same name meanwhile.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub pushed: BTreeMap<String, BTreeMap<String, String>>,
-    /// The version that the job must currently have; 0: the job must not exist. Allowed only if
-    /// `files` define exactly one job, and neither `removes` nor `atomic` is set.
+    /// Makes the request conditional: it succeeds only if the job's current version is this number.
+    /// With 0, the job must not exist yet. The request must submit exactly one job, stop no jobs,
+    /// and not ask for an automatic undo (`atomic`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub if_version: Option<u64>,
 }
@@ -97,10 +99,10 @@ pub struct PlannedRemoval {
     pub project: String,
     /// The job's name in its project.
     pub job: String,
-    /// Whether this job would be stopped early. Normally it is stopped only after the release's
-    /// other jobs are up.
+    /// Whether this job would be stopped before the release's other jobs are up, because one of
+    /// them needs something that it holds, such as a port. Normally it is stopped only afterwards.
     pub early: bool,
-    /// When it would stop, and why, for example `would stop when the other jobs are up`.
+    /// When the job would stop, and why, for example `would stop when the other jobs are up`.
     pub message: String,
 }
 
@@ -120,32 +122,33 @@ pub struct ReleaseRow {
     /// Whether the cluster undoes the whole release if one of its jobs fails, by returning the jobs
     /// to their earlier definitions.
     pub atomic: bool,
-    /// The release's state: `deploying` or `blocked` until it ends; then `succeeded`, `failed` or
-    /// `superseded`.
+    /// The release's state. A release in progress is `deploying`, or `blocked` while a job has
+    /// failed or waits for an operator. An ended release is `succeeded`, `failed`, or `superseded`
+    /// if one of its jobs got another definition first.
     pub state: ReleaseState,
-    /// The reason for the state, in one line; may be empty.
+    /// The reason why the release is in its current state, in one line. It may be empty.
     pub message: String,
-    /// Whether the cluster is about to undo this release, because `atomic` is set and one of its
-    /// jobs has failed.
+    /// Whether the cluster is about to undo this release, because one of its jobs has failed and
+    /// the release was submitted with automatic undo (`atomic`).
     pub undoing: bool,
     /// If this release is an undo, the number of the earlier release that it undoes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undoes: Option<u64>,
-    /// The number of the latest release that was made to undo this one. That undo may not have
-    /// succeeded; `undo_state` has its state.
+    /// The number of the latest release that was made to undo this one. That undo has not
+    /// necessarily succeeded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undone_by: Option<u64>,
-    /// The state of the release `undone_by`, which undoes this one; absent if the cluster no longer
-    /// keeps that release.
+    /// The state of the latest release that was made to undo this one. Absent if there is no such
+    /// release, or if the cluster no longer keeps it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undo_state: Option<ReleaseState>,
-    /// Why an undo did not take place. For a failed release with `atomic` set, this says why the
-    /// release was not undone automatically. For a release that is itself an undo, this says why a
-    /// job could not return to its earlier definition.
+    /// Why an undo did not take place. For a failed release that was submitted with automatic undo
+    /// (`atomic`), this says why the cluster did not undo it. For a release that is itself an undo,
+    /// this says why a job could not return to its earlier definition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undo_refusal: Option<String>,
-    /// The jobs that the release has changed, and the jobs that were submitted unchanged but were
-    /// not up yet at that time.
+    /// The jobs whose progress the release tracks. These are the jobs that it has changed, and the
+    /// unchanged jobs that were not up yet when it was submitted.
     pub jobs: Vec<ReleaseJobRow>,
     /// The jobs that the release stops instead of deploying.
     pub removals: Vec<RemovalRow>,
@@ -174,33 +177,36 @@ open_enum! {
 pub struct ReleaseJobRow {
     /// The job's name in the release's project.
     pub job: String,
-    /// The job's type; absent if it was deleted.
+    /// The job's type, such as `service`. Absent if the job was deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub r#type: Option<String>,
     /// The job's last version before the release that was healthy or had completed. Undoing the
     /// release returns the job to this version. Absent if the job was new or stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<u64>,
-    /// The version of the job that the release deploys. If the release left the job unchanged or
-    /// returned it to an earlier definition, this is the older version with which that definition
-    /// was submitted.
+    /// The version of the job that the release deploys. The release may have left the job
+    /// unchanged, or returned it to an earlier definition. In those cases, this is the version that
+    /// originally had that definition.
     pub after: u64,
     /// The job's current version; absent if it was deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
     /// How far the job has got with deploying the definition that the release submitted.
     pub state: ReleaseJobState,
-    /// Whether undoing is postponed for this job. The job has to keep its load balancer routes
-    /// until another job is up. Until then, the job keeps the version that is being undone.
+    /// Whether this job's return to its earlier definition is postponed during an undo. That
+    /// happens if the job must keep serving its load balancer routes until another job is up and
+    /// can take them over.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deferred: bool,
     /// The number of healthy replicas that run the definition that the release submitted.
     pub healthy_new: u32,
-    /// The number of healthy replicas that run any other definition of the job.
+    /// The number of the job's healthy replicas that run a definition other than the one that the
+    /// release submitted.
     pub healthy_other: u32,
     /// What the job waits for, or why it has failed, in one line; may be empty.
     pub message: String,
-    /// The job that keeps this one from starting until an operator acts.
+    /// Another job that this job waits for, and that needs an operator's action before this job can
+    /// start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub blocked_by: Option<BlockingJob>,
 }
@@ -284,7 +290,7 @@ pub struct UndoReply {
     pub unchanged: Vec<String>,
     /// Warnings, for example about a secret that has changed since the undone release.
     pub warnings: Vec<String>,
-    /// A reminder for display that an undo does not restore data or secrets.
+    /// A text to show to the user. It reminds them that an undo does not restore data or secrets.
     pub note: String,
 }
 
@@ -298,9 +304,9 @@ pub struct UndoReturn {
     pub r#type: String,
     /// The earlier version whose definition the job gets back.
     pub to: u64,
-    /// The new version of the job, which has the same definition as the earlier version `to`.
-    /// Absent in a dry run, and if the return is postponed because the job keeps its load balancer
-    /// routes until another job can take them over.
+    /// The new version of the job that the undo creates, as a copy of the earlier definition.
+    /// Absent in a dry run. Also absent if the job's return is postponed until another job can take
+    /// over its load balancer routes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
 }

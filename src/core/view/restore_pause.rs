@@ -10,13 +10,13 @@ use super::open_enum::open_enum;
 /// since another cluster may still do that work. `POST /v1/snapshot/resume` resumes the work.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RestorePauseStatus {
-    /// Whether the snapshot was restored as a drill, with the parameter `rehearsal`. Alert
-    /// receivers then stay paused even when a new agent joins the cluster, which otherwise resumes
-    /// them.
+    /// Whether the snapshot was restored as a drill on a test cluster. After a normal restore,
+    /// alert notifications resume as soon as a new agent joins the cluster. After a drill, they
+    /// stay paused.
     pub rehearsal: bool,
     /// The paused work, by kind; empty if nothing is paused.
     pub items: Vec<PausedWork>,
-    /// The reason for the pause, as a clause; empty if nothing is paused.
+    /// The reason for the pause, as a phrase to show to the user. Empty if nothing is paused.
     pub message: String,
 }
 
@@ -32,8 +32,8 @@ impl RestorePauseStatus {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PausedWork {
     pub kind: PausedWorkKind,
-    /// The names of the paused objects; empty for the kinds `certificates` and `exports`, which
-    /// have no named objects.
+    /// The names of what is paused, for example the names of workflows. Empty if the paused work is
+    /// the ordering of certificates, or the export of the audit log and traces.
     pub names: Vec<String>,
     /// A line for display that names the kind of work and the first few paused objects.
     pub message: String,
@@ -45,11 +45,13 @@ open_enum! {
     /// deploy from Git repositories, `certificates` are orders by ACME, and `exports` send out the
     /// audit log and traces.
     PausedWorkKind {
-        /// Notifications to alert receivers, including heartbeats.
+        /// Notifications about alerts, and the regular heartbeat requests to outside monitoring
+        /// services.
         Receivers = "receivers",
         Backups = "backups",
         Pools = "pools",
-        /// Deployments from Git repositories, with their previews and reports.
+        /// Deployments from Git repositories. This includes the temporary deployments of branches
+        /// (previews), and the reports about deployments.
         Sources = "sources",
         /// The schedules, steps and notifications of workflows.
         Workflows = "workflows",

@@ -29,7 +29,9 @@ pub struct RoleRow {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RoleRequest {
-    /// The permissions of the role: `VERB:KIND`, or `VERB:KIND:PATTERN`.
+    /// The permissions of the role, each as `VERB:KIND` or `VERB:KIND:PATTERN`. For example,
+    /// `read:job` allows reading jobs, and `write:job:web-*` allows changing the jobs whose names
+    /// match `web-*`.
     pub rules: Vec<String>,
 }
 
@@ -38,10 +40,12 @@ pub struct RoleRequest {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct BindingRow {
-    /// The holder: `user:ISSUER/NAME`, `group:ISSUER/NAME`, `source:NAME`, `token:NAME` or
-    /// `job:NAME`.
+    /// Who gets the role: `user:ISSUER/NAME`, `group:ISSUER/NAME`, `source:NAME`, `token:NAME` or
+    /// `job:NAME`. ISSUER is the name of an external identity provider. A source is a Git
+    /// repository that the cluster deploys from.
     pub subject: String,
-    /// The only project where the binding counts; absent: the whole cluster.
+    /// The project in which the binding grants the role. Absent if it grants the role in the whole
+    /// cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
 }
@@ -103,9 +107,9 @@ pub struct IssuerRow {
     pub name: String,
     /// The issuer's settings.
     pub settings: IssuerSettings,
-    /// The time when the issuer was last written.
+    /// The time when the issuer's settings were last saved.
     pub changed_at: Time,
-    /// The caller that last wrote the issuer.
+    /// The caller that last saved the issuer's settings.
     pub changed_by: String,
 }
 
@@ -136,7 +140,7 @@ pub struct LoginRequest {
 pub struct LoginBegun {
     /// The URL of the identity provider's login page, which the user opens in a browser.
     pub url: String,
-    /// A secret that the client keeps until it finishes the login.
+    /// A secret that the client keeps, and sends back in the request that finishes the login.
     pub ticket: String,
 }
 
@@ -160,7 +164,7 @@ pub struct LoginAnswer {
 /// token.
 #[derive(Clone, Serialize, Deserialize, ToSchema)]
 pub struct LoginFinished {
-    /// The login's token.
+    /// The API token that was created for the user by this login.
     #[serde(flatten)]
     pub created: TokenCreated,
     /// A warning that the login's token may lack some of the user's groups, with the reason.
@@ -181,19 +185,20 @@ pub struct DeviceRequest {
 /// login with a browser on any machine. Meanwhile the client polls for the result.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeviceBegun {
-    /// The URL of the identity provider's page on which the user enters `user_code`.
+    /// The URL of the identity provider's page on which the user enters the code from this
+    /// response, to confirm the login.
     pub url: String,
-    /// The code that the user enters on the issuer's page.
+    /// The code that the user enters on the identity provider's page, to confirm the login.
     pub user_code: String,
     /// The URL of the identity provider's page with the user's code already filled in, if the
     /// provider offers such a URL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub url_with_code: Option<String>,
-    /// A secret with which the client polls.
+    /// A secret that the client sends with each request that polls for the login's result.
     pub ticket: String,
     /// Seconds to wait before each poll.
     pub interval: u64,
-    /// Seconds until the code expires.
+    /// The number of seconds that the user has left to confirm the login.
     pub expires_in: u64,
 }
 

@@ -15,20 +15,21 @@ pub struct RouteRow {
     pub job: String,
     /// The port's name.
     pub port: String,
-    /// How proxies handle the route's traffic: the value of the key `mode` in the job file, for
-    /// example `http`.
+    /// How proxies handle the route's traffic, for example `http`. The job file sets this with the
+    /// route's key `mode`.
     pub mode: String,
     /// Where clients reach the route on the proxies. Each entry is a host name with a path, or a
     /// port of the proxies, written like `port 10000`.
     pub places: Vec<String>,
-    /// The route's URLs. Each key is a host name with a path, as in the field `places`. A URL is
-    /// listed only while a proxy serves it.
+    /// The route's URLs. Each key is one of the route's host names with its path, and the value is
+    /// the full URL for it. A URL is listed only while a proxy serves it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub urls: BTreeMap<String, String>,
-    /// The names of the groups of proxies that serve the route. Proxies that belong to no group
-    /// serve it too.
+    /// The names of the groups of proxies that serve the route. A proxy joins a group with its flag
+    /// `--proxy-group`. A proxy without that flag serves all routes.
     pub groups: Vec<String>,
-    /// The job-file keys of the rules that the route uses, for example `rate_limit`.
+    /// The traffic rules that the job file sets for the route. Each is named by its key in the job
+    /// file, for example `rate_limit`.
     pub rules: Vec<String>,
     /// The number of replicas that receive the route's traffic.
     pub ready: u32,

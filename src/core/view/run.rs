@@ -35,20 +35,25 @@ pub struct RunRow {
     pub paused: bool,
     /// The reason why the run is in its state, or what it waits for; may be empty.
     pub message: String,
-    /// A stable, machine-readable code for the reason in the field `message`, if there is one.
+    /// A stable, machine-readable code for the reason for the current state, if that reason has a
+    /// code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
-    /// The text of the field `message`, without the command that it suggests for continuing the
-    /// run. Present only if `message` ends with such a command.
+    /// A shorter form of the explanation of the current state. The full explanation, in `message`,
+    /// may end with a command that the user can enter to continue the run. This form omits that
+    /// command, and is present only if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
     /// What started the run: `hand` (a manual request), `schedule`, `webhook`, `run` (another run),
-    /// `variable`, `completed`, `failed`, `deployed`, `push` (a Git commit) or `backfill`.
+    /// `variable` (a variable was written), `push` (a Git commit), or `backfill` (a request for
+    /// runs for past scheduled times). `completed`, `failed` and `deployed` mean that another job
+    /// has succeeded, has failed or was deployed.
     pub trigger: String,
     /// The ID of the Git commit that the run is for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<String>,
-    /// The scheduled time that the run is for, with the offset of the schedule's zone.
+    /// For a scheduled run, the time for which it was scheduled. It includes the UTC offset of the
+    /// schedule's time zone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time: Option<String>,
     /// The number of the run's steps.
@@ -93,7 +98,7 @@ impl From<ModelRunStatus> for RunState {
 /// of a workflow.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct RunStatus {
-    /// The run's row in the list of runs.
+    /// The run's summary, with the same fields as in the list of runs.
     #[serde(flatten)]
     pub row: RunRow,
     /// The run's inputs.
@@ -105,7 +110,8 @@ pub struct RunStatus {
     pub outputs: BTreeMap<String, Value>,
     /// The run's steps, in the order of the job file.
     pub tree: Vec<StepRow>,
-    /// The amounts that the run and its steps have spent, with their budgets.
+    /// The amounts that the run and its steps have spent, each with its budget. A budget limits
+    /// what runs of workflows may spend.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub spending: Vec<Spending>,
     /// The hash of the latest entry in the run's ledger. The ledger is a hash-chained log of what
@@ -126,18 +132,20 @@ pub struct StepRow {
     pub state: StepRowState,
     /// The reason why the step is in its state, or what it waits for; may be empty.
     pub message: String,
-    /// A stable, machine-readable code for the reason in the field `message`, if there is one.
+    /// A stable, machine-readable code for the reason for the current state, if that reason has a
+    /// code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
-    /// The text of the field `message`, without the command that it suggests for continuing the
-    /// run. Present only if `message` ends with such a command.
+    /// A shorter form of the explanation of the current state. The full explanation, in `message`,
+    /// may end with a command that the user can enter to continue the run. This form omits that
+    /// command, and is present only if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
-    /// The command that lets the step continue, if `message` suggests one.
+    /// A command that the user can enter to let the step continue, if orch suggests one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub command: Option<String>,
-    /// Why the last attempt failed: the text of `message` without the time until the next attempt.
-    /// Present only while the step's state is `retrying`.
+    /// The reason why the step's last attempt failed. Present only while the step's state is
+    /// `retrying`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_failure: Option<String>,
     /// The names of the steps that this step depends on.
@@ -165,9 +173,9 @@ pub struct StepRow {
 
 open_enum! {
     /// What a step of a workflow does. `task` runs a container or process, `job` starts or deploys
-    /// another job, and `publish` sends a message to a topic. The others wait: `approve` for an
-    /// approval, `signal` for a signal sent through the API, `sleep` for a time, and `check` for a
-    /// condition.
+    /// another job, and `publish` sends a message to a topic (a message queue). The others wait:
+    /// `approve` for an approval, `signal` for a signal sent through the API, `sleep` for a time,
+    /// and `check` for a condition.
     StepKind {
         Task = "task",
         Job = "job",
@@ -193,8 +201,8 @@ impl From<&GateCondition> for StepKind {
 open_enum! {
     /// The state of a step in a run of a workflow, or of one cell of the step. A cell is the step's
     /// execution for one combination of the values in its `matrix`. `pending`: earlier steps have
-    /// not ended. `queued`: the step waits for a node, or for others of its group. `waiting`: the
-    /// step waits for an answer, a condition or a time.
+    /// not ended. `queued`: the step waits for a node, or for other steps in its `concurrency`
+    /// group to end. `waiting`: the step waits for an answer, a condition or a time.
     StepRowState {
         Pending = "pending",
         Queued = "queued",
@@ -239,11 +247,13 @@ pub struct CellRow {
     pub state: StepRowState,
     /// The reason why the cell is in its state, or what it waits for; may be empty.
     pub message: String,
-    /// A stable, machine-readable code for the reason in the field `message`, if there is one.
+    /// A stable, machine-readable code for the reason for the current state, if that reason has a
+    /// code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
-    /// The text of the field `message`, without the command that it suggests for continuing the
-    /// run. Present only if `message` ends with such a command.
+    /// A shorter form of the explanation of the current state. The full explanation, in `message`,
+    /// may end with a command that the user can enter to continue the run. This form omits that
+    /// command, and is present only if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
     /// The question that the cell's running task has asked. The task waits for the answer.
@@ -261,7 +271,8 @@ pub struct CellRow {
     /// in the job file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cache: Option<CacheStatus>,
-    /// The other job, or the run of another workflow, that the cell has started.
+    /// If the step starts another job or workflow: the job version or the run that this cell has
+    /// started. Present only while the cell is running.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,
     /// The cell's outputs, for later steps.
@@ -288,8 +299,9 @@ pub struct Ledger {
 pub struct LedgerRow {
     /// The time of the entry.
     pub at: Time,
-    /// The step that the entry is about, with the number of its matrix cell if it has one; absent
-    /// if the entry is about the whole run.
+    /// The name of the step that the entry is about. If the step executes once for each combination
+    /// of values in a `matrix`, the number of the execution is included. Absent if the entry is
+    /// about the whole run.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub step: String,
     /// The kind of the entry: what happened, in one word.
@@ -297,10 +309,10 @@ pub struct LedgerRow {
     /// The actor: who or what caused the entry; may be empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub by: String,
-    /// Details; may be empty.
+    /// The details of what happened, in words. It may be empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub text: String,
-    /// A stable, machine-readable code for the details in the field `text`, if there is one.
+    /// A stable, machine-readable code for the details of what happened, if they have a code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
     /// The SHA-256 digest of the previous entry's hash and of this entry.
@@ -342,8 +354,9 @@ pub struct AnswerRequest {
 /// for the answer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct QuestionRow {
-    /// The value to send as `step` in the request that answers the question. For a step with a
-    /// matrix, it includes the cell's number, for example `test.2`.
+    /// The step that has asked. Send this value as `step` in the request that answers the question.
+    /// If the step executes once for each combination of values in a `matrix`, the value includes
+    /// the number of the execution, for example `test.2`.
     pub step: String,
     /// The question's name. The request that answers it uses this name as the key in its `answers`.
     pub name: String,
@@ -352,7 +365,7 @@ pub struct QuestionRow {
     pub kind: AnswerType,
     /// The text of the question.
     pub text: String,
-    /// The answer that applies after the timeout.
+    /// The answer that is used if nobody answers before the question times out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default: Option<String>,
     /// The time when the question times out.
@@ -391,17 +404,19 @@ pub struct ControlRuns {
     /// Only the runs of this workflow. If absent, the runs of all workflows in the project.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,
-    /// Only the run with this number, of the workflow that `job` names.
+    /// Only the run with this number. The request must also name the run's workflow, in `job`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<u32>,
-    /// Whether to cancel without cleanup. The workflow's cleanup steps are then not started, and
-    /// those that already run are stopped. Only with the action `cancel`.
+    /// Whether to cancel without cleanup. Cleanup steps are the steps that normally still run after
+    /// a cancellation. If this is true, they are not started, and those that already run are
+    /// stopped. It applies only to the action `cancel`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub now: bool,
 }
 
-/// The response to an incoming webhook request that started no run of its workflow. The workflow
-/// has `overlap: skip`, and an earlier run is still active.
+/// The response to an incoming webhook request that started no run of its workflow. An earlier run
+/// is still active, and the workflow's setting `overlap: skip` forbids starting another one
+/// meanwhile.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RunSkipped {
     /// The run's state; always `skipped`.
