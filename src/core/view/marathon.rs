@@ -9,11 +9,11 @@ use super::time::Time;
 /// The response with warnings about how orch's Marathon-compatible API is being used.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub struct MarathonStatus {
-    /// The callers that used the Marathon-compatible API without a token in the last day, the
-    /// latest first. Seeing them requires the permission `read:server`.
+    /// The callers that used the Marathon-compatible API without a token in the last day. The most
+    /// recent caller comes first. You need the permission `read:server` to see this list.
     pub anonymous: Vec<AnonymousCaller>,
-    /// The jobs whose Marathon app or pod definition has fields that orch does not apply as they
-    /// were sent. Each is named in the form that the command `orch status` accepts.
+    /// The jobs for which orch does not apply the Marathon app or pod definition exactly as sent.
+    /// Each entry is a job's name, in the form that the command `orch status` accepts.
     pub unmet: Vec<String>,
 }
 
@@ -22,7 +22,7 @@ pub struct MarathonStatus {
 pub struct AnonymousCaller {
     /// The caller's IP address.
     pub from: String,
-    /// The time of the caller's last recorded request. Only one request of a caller is recorded
+    /// The time of the caller's last recorded request. orch records at most one request per caller
     /// every ten minutes.
     pub at: Time,
     /// The method and path of the caller's last recorded request.

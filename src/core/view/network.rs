@@ -18,8 +18,9 @@ pub struct NetworkRow {
     /// a job, or to one particular replica.
     #[serde(default)]
     pub services: Vec<NetworkServiceRow>,
-    /// The jobs from outside the network that may connect to the allocations on it, as
-    /// `PROJECT/JOB`. Jobs on the network grant this with `allow` in their job files.
+    /// The jobs that are not on this network, but may connect to the network's allocations. Each
+    /// job is written as `PROJECT/JOB`. A job on the network grants such access with the key
+    /// `allow` in its job file.
     pub allow: Vec<String>,
     /// Warnings about what needs attention.
     pub warnings: Vec<String>,
@@ -54,12 +55,13 @@ pub struct NetworkMemberRow {
     pub allocation: String,
     /// The allocation's node.
     pub node: String,
-    /// The allocation's IP address. It has the same address on all cluster networks that it has
-    /// joined.
+    /// The allocation's IP address. An allocation that has joined several cluster networks has the
+    /// same address on all of these networks.
     pub address: String,
     /// The further DNS names of the allocation on this network, besides the name of its job.
     pub aliases: Vec<String>,
-    /// Whether the allocation is ready for traffic, so that the DNS name of its job leads to it.
+    /// Whether the allocation is ready for traffic. The job's DNS name leads only to allocations
+    /// that are ready.
     pub ready: bool,
 }
 
@@ -95,8 +97,8 @@ pub struct TunnelRow {
     /// The number of IP addresses that belonged to allocations which have ended, and that can't be
     /// reused yet.
     pub held: usize,
-    /// The reason why no further allocations on the node can join a cluster network, or why the
-    /// node can't be reached.
+    /// A description of the node's problem with cluster networks. The text says why no further
+    /// allocations on the node can join such a network, or why the node can't be reached.
     pub problem: Option<String>,
 }
 
@@ -107,8 +109,8 @@ pub struct TunnelRow {
 pub struct PathRow {
     /// The sending node.
     pub from: String,
-    /// The node to which the test traffic was sent. If the test has found a fault within the
-    /// sender's own host, this field names the sending node instead. Null if the test could not
+    /// The node to which the test traffic was sent. If the test has found a fault on the sending
+    /// node itself, the value is instead the name of the sending node. Null if the test could not
     /// run.
     pub to: Option<String>,
     /// The round trip in microseconds, if the path works.

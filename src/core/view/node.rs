@@ -16,11 +16,11 @@ use crate::open_enum::open_enum;
 pub struct NodeRow {
     /// The node's name, chosen by the operator.
     pub name: String,
-    /// The ID of the data directory of the node's agent, as 16 hexadecimal digits. The ID is stored
-    /// in that directory.
+    /// The ID that identifies the agent's data directory on this node, as 16 hexadecimal digits.
+    /// The ID is stored in that directory.
     pub id: String,
-    /// The node's state. `degraded` means that its host has a fault. `suspect` means that its
-    /// agent's heartbeats are missing, but that the node does not count as lost yet.
+    /// The node's state. `degraded` means that the node's host has a fault. `suspect` means that
+    /// heartbeats from the node's agent are missing, but the node does not count as lost yet.
     pub state: NodeRowState,
     /// The reason why the node is in its current state. Empty if the node is ready.
     pub reason: String,
@@ -52,8 +52,9 @@ pub struct NodeRow {
     pub registered_at: Time,
     /// The time of the last change of the node's state.
     pub state_since: Time,
-    /// If the node is on probation, the time when that ends. A node on probation gets no new
-    /// replicas, because it was lost too often or because tasks failed to start on it.
+    /// The time when the node's probation ends, if the node is on probation. During probation, a
+    /// node gets no new replicas. A node is put on probation if it was lost too often, or if tasks
+    /// failed to start there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub probation_until: Option<Time>,
     /// The time when the node's agent last sent a heartbeat; absent if unknown, for example after a
@@ -63,11 +64,12 @@ pub struct NodeRow {
 }
 
 open_enum! {
-    /// The state of a node. `ready`: its agent is connected. `probation`: the node gets no new
-    /// replicas for a while, because it was lost too often or tasks failed to start on it.
-    /// `degraded`: its host has a fault, such as a nearly full disk. `draining`: its replicas are
-    /// being moved away. `suspect`: heartbeats are missing. `lost`: heartbeats have been missing
-    /// for longer than the node timeout. `left`: its agent has stopped all tasks and signed off.
+    /// The state of a node. `ready`: the node's agent is connected. `probation`: the node gets no
+    /// new replicas for a while, because the node was lost too often or tasks failed to start
+    /// there. `degraded`: the host has a fault, such as a nearly full disk. `draining`: the node's
+    /// replicas are being moved away. `suspect`: the agent's heartbeats are missing. `lost`: the
+    /// heartbeats have been missing for longer than the node timeout. `left`: the agent has stopped
+    /// all tasks and signed off.
     NodeRowState {
         Ready = "ready",
         Probation = "probation",
@@ -97,9 +99,9 @@ pub struct NodeStatus {
     /// The node's summary, with the same fields as in the list of nodes.
     #[serde(flatten)]
     pub row: NodeRow,
-    /// The names of the features that the node's agent supports. Absent if the agent runs release
-    /// 0.4 or older. Also absent until the cluster has storage format 5, which it has once all its
-    /// servers run release 0.5 or later.
+    /// The names of the features that the node's agent supports. Absent if the agent runs orch 0.4
+    /// or older. Also absent until the cluster uses storage format 5. The cluster has that format
+    /// once all servers run orch 0.5 or later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub capabilities: Option<Vec<String>>,
     /// The directories of the node's host under which jobs may mount files and directories.
@@ -110,9 +112,10 @@ pub struct NodeStatus {
     /// The node's drain; absent if it is not draining.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drain: Option<DrainRow>,
-    /// Warnings about draining this node, which moves its replicas to other nodes. Some warnings
-    /// name anonymous (unnamed) volumes, which stay behind unless the drain request sets
-    /// `move_volumes`. Others name services that may get a different image on another node.
+    /// Warnings about what would happen in a drain, which moves this node's replicas to other
+    /// nodes. Some warnings name anonymous (unnamed) volumes. Such volumes stay behind unless the
+    /// drain request sets `move_volumes`. Other warnings name services that may get a different
+    /// image on another node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub drain_warnings: Vec<String>,
     /// The node's last measured resource usage. Absent if the node's agent is not connected.
@@ -157,11 +160,11 @@ pub struct DrainLeft {
     /// The replica's name and the reason why it is still on the node, for example
     /// `db.0 stays: its data (volume pg) is on n1`.
     pub message: String,
-    /// Whether the drain will move or stop the allocation without waiting for its deadline. If not,
-    /// the allocation runs until it ends by itself, or until the drain's deadline passes.
+    /// Whether the drain will move or stop the allocation without waiting for the drain's deadline.
+    /// If false, the allocation runs until it ends by itself, or until that deadline passes.
     pub moves: bool,
     /// Whether the allocation belongs to a service and has no replacement on another node yet. If
-    /// the drain's deadline passed now, it would be stopped without a replacement.
+    /// the drain's deadline passed now, the allocation would be stopped without a replacement.
     #[serde(default)]
     pub alone: bool,
 }
@@ -183,8 +186,8 @@ pub struct NodeUsage {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct EligibilityRequest {
-    /// Whether new replicas may be placed on the node. `true` also ends a drain, which is the
-    /// moving of replicas off the node.
+    /// Whether new replicas may be placed on the node. If the node is being drained (emptied of
+    /// replicas), `true` also ends the drain.
     pub eligible: bool,
 }
 

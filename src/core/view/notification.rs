@@ -10,9 +10,9 @@ use super::open_enum::open_enum;
 use super::time::Time;
 use crate::model::notification::ReceiverKind;
 
-/// Parameters of a request about a receiver or a silence. They select the project to which it
-/// belongs. A receiver is a destination for notifications about alerts, such as a webhook or email
-/// addresses. A silence mutes the notifications of matching alerts for some time.
+/// Parameters that select the project to which a receiver or a silence belongs. A receiver is a
+/// destination for notifications about alerts, such as a webhook or email addresses. A silence
+/// mutes the notifications of matching alerts for some time.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -53,12 +53,13 @@ pub struct ReceiverDestination {
     /// Further headers of each request, for example `Authorization`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub headers: BTreeMap<String, String>,
-    /// A Go template for the body of the requests that a webhook receives [default: the JSON that
-    /// Prometheus Alertmanager sends].
+    /// A Go template for the body of each request that orch sends to a webhook [default: the JSON
+    /// that Prometheus Alertmanager sends].
     #[serde(skip_serializing_if = "String::is_empty")]
     pub template: String,
-    /// For a webhook, the template of the URL that is called when alerts are resolved [default: the
-    /// same URL as for firing alerts, in `url`].
+    /// The URL that orch calls when alerts are resolved, written as a template. This setting
+    /// applies to receivers of the type `webhook` [default: the same URL as for firing alerts, in
+    /// `url`].
     #[serde(skip_serializing_if = "String::is_empty")]
     pub resolve_url: String,
     /// The address of orch's web console, used for links in notifications [default: the address of
@@ -109,17 +110,18 @@ pub struct PutReceiver {
     pub destination: ReceiverDestination,
     /// Whether the destination may have a host name that resolves to a loopback address.
     pub local: bool,
-    /// The labels that an alert must all have for the receiver to get it.
+    /// Labels that select the alerts for this receiver. The receiver gets only the alerts that have
+    /// all of these labels.
     pub matchers: BTreeMap<String, String>,
-    /// Conditions on an alert's labels. The receiver gets only the alerts that meet them. The
-    /// conditions use Alertmanager's syntax, for example `severity=~"page|critical"`.
+    /// Conditions on an alert's labels, in Alertmanager's syntax, for example
+    /// `severity=~"page|critical"`. The receiver gets only the alerts that meet these conditions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub filters: Vec<String>,
     /// The labels by which alerts are grouped: alerts with the same values share a notification
     /// [default: alertname, project].
     pub group_by: Option<Vec<String>>,
-    /// How long to wait after an alert has changed before notifying, so that changes of other
-    /// alerts in the same group go into the same notification [default: 5s].
+    /// How long orch delays a notification after an alert has changed. If other alerts of the same
+    /// group change during this delay, they go into the same notification [default: 5s].
     pub group_wait: Option<String>,
     /// The minimum time between two notifications about changes in the same group of alerts
     /// [default: 30s].
@@ -142,27 +144,29 @@ pub struct ReceiverRow {
     pub kind: ReceiverType,
     /// The state of deliveries to the receiver.
     pub state: ReceiverState,
-    /// The labels that an alert must all have for the receiver to get it.
+    /// Labels that select the alerts for this receiver. The receiver gets only the alerts that have
+    /// all of these labels.
     pub matchers: BTreeMap<String, String>,
-    /// Conditions on an alert's labels. The receiver gets only the alerts that meet them. The
-    /// conditions use Alertmanager's syntax, for example `severity=~"page|critical"`.
+    /// Conditions on an alert's labels, in Alertmanager's syntax, for example
+    /// `severity=~"page|critical"`. The receiver gets only the alerts that meet these conditions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub filters: Vec<String>,
     /// The names of the labels by which alerts are grouped. Alerts with the same values for these
     /// labels share a notification.
     pub group_by: Vec<String>,
-    /// How long orch waits after an alert has changed before notifying, so that changes of other
-    /// alerts in the same group go into the same notification.
+    /// How long orch delays a notification after an alert has changed. If other alerts of the same
+    /// group change during this delay, they go into the same notification.
     pub group_wait: String,
     /// The minimum time between two notifications about changes in the same group of alerts.
     pub group_interval: String,
     /// The time after which a notification is repeated.
     pub repeat_interval: String,
-    /// The number of alerts of which the receiver has yet to be told that they fire or are
-    /// resolved. Alerts whose notifications are suppressed, for example by a silence, count too.
+    /// The number of alerts that have fired or were resolved, but have not been reported to the
+    /// receiver yet. The number includes alerts whose notifications are muted, for example by a
+    /// silence.
     pub queued: u64,
-    /// The number of notifications about resolved alerts that were discarded because the receiver's
-    /// queue was full.
+    /// The number of notifications that orch discarded because the receiver's queue was full. These
+    /// notifications would have reported that an alert is resolved.
     pub dropped: u64,
     /// The time when a notification was last delivered to the receiver.
     pub delivered_at: Option<Time>,
@@ -170,8 +174,8 @@ pub struct ReceiverRow {
     pub failed_at: Option<Time>,
     /// The reason why the receiver is failing.
     pub error: Option<String>,
-    /// Warnings about conditions on alert labels that are probably written wrongly, so that they
-    /// don't select the intended alerts.
+    /// Warnings about likely mistakes in the conditions that select alerts by label. A condition
+    /// with such a mistake does not select the intended alerts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
@@ -198,10 +202,11 @@ open_enum! {
 pub struct PutSilence {
     /// The name of the alerts to silence. If it is empty, alerts of any name match.
     pub alert: String,
-    /// The labels that an alert must all have to be silenced.
+    /// Labels that select the alerts to silence. Only the alerts that have all of these labels are
+    /// silenced.
     pub matchers: BTreeMap<String, String>,
-    /// Conditions on an alert's labels. Only the alerts that meet them are silenced. The conditions
-    /// use Alertmanager's syntax, for example `severity=~"page|critical"`.
+    /// Conditions on an alert's labels, in Alertmanager's syntax, for example
+    /// `severity=~"page|critical"`. Only the alerts that meet these conditions are silenced.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub filters: Vec<String>,
     /// The time when the silence begins [default: now].
@@ -223,10 +228,11 @@ pub struct SilenceRow {
     pub project: Option<String>,
     /// The name of the alerts that are silenced. If it is empty, alerts of any name match.
     pub alert: String,
-    /// The labels that an alert must all have to be silenced.
+    /// Labels that select the alerts to silence. Only the alerts that have all of these labels are
+    /// silenced.
     pub matchers: BTreeMap<String, String>,
-    /// Conditions on an alert's labels. Only the alerts that meet them are silenced. The conditions
-    /// use Alertmanager's syntax, for example `severity=~"page|critical"`.
+    /// Conditions on an alert's labels, in Alertmanager's syntax, for example
+    /// `severity=~"page|critical"`. Only the alerts that meet these conditions are silenced.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub filters: Vec<String>,
     /// The time when the silence begins. Absent if it began as soon as it was created.
@@ -240,8 +246,8 @@ pub struct SilenceRow {
     pub comment: String,
     /// The number of firing alerts that the silence matches.
     pub firing: u64,
-    /// Warnings about conditions on alert labels that are probably written wrongly, so that they
-    /// don't select the intended alerts.
+    /// Warnings about likely mistakes in the conditions that select alerts by label. A condition
+    /// with such a mistake does not select the intended alerts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }

@@ -46,14 +46,14 @@ pub struct JobPlan {
     pub unplaced: Option<Unplaced>,
     /// Warnings, for example that no node fits the job.
     pub warnings: Vec<String>,
-    /// The job's named volumes that are new to the cluster. Such a volume starts empty, unless its
-    /// node already has a volume of that name.
+    /// The job's named volumes that are new to the cluster. Such a volume starts empty, unless a
+    /// volume of that name already exists on the node where the job runs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub new_volumes: Vec<String>,
     /// The container images that the job would run, for each node. The list covers the nodes on
     /// which the first replicas would be placed. For a workflow, or for replicas that get no node,
-    /// it covers the nodes that could run them. An image is left out if its name is looked up at a
-    /// registry each time a task starts.
+    /// the list covers the nodes that could run the job. The list omits any image whose name orch
+    /// looks up at a registry each time a task starts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub images: Vec<PlannedImage>,
 }
@@ -73,8 +73,8 @@ pub struct PlannedImage {
     /// The image's digest in its registry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<String>,
-    /// A hash of the image's layers and configuration, which is the same on all nodes, however
-    /// their container engines store images.
+    /// A hash of the image's layers and configuration. The hash is the same on all nodes, even if
+    /// the nodes' container engines store images in different ways.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fingerprint: Option<String>,
     /// The reason why orch can't tell which image the node would use, for example that the node
@@ -83,8 +83,8 @@ pub struct PlannedImage {
     pub problem: Option<String>,
 }
 
-/// The response to a dry run that checks how submitting a job file would affect the data in its
-/// jobs' volumes.
+/// The response to a dry run that checks a job file's effect on volumes. The dry run reports what
+/// submitting the file would mean for the data in the jobs' volumes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VolumePlanReply {
     /// A warning for each volume whose data would no longer be available to its job after the

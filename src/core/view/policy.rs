@@ -17,14 +17,14 @@ pub struct PolicyRow {
     /// The project to whose jobs the policy applies. Absent if it applies to all projects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
-    /// The policy's rules. Each is an object as in the policy's file, for example
-    /// `{"min_replicas": 2}`. Its optional key `message` has a text to show when the rule refuses a
-    /// job.
+    /// The policy's rules. Each rule is an object as in the policy's file, for example
+    /// `{"min_replicas": 2}`. A rule may have the key `message`, with a text to show when the rule
+    /// refuses a job.
     #[schema(value_type = Vec<Object>)]
     pub rules: Vec<Map<String, Value>>,
-    /// The external image scanner that must approve each image of a job, if the policy has one. The
-    /// object has the scanner's `url` and `timeout`. Its key `silent` says whether to `allow` or
-    /// `refuse` the job if the scanner gives no valid answer.
+    /// The external image scanner that must approve each image of a job, if the policy has a
+    /// scanner. The object has the keys `url`, `timeout` and `silent`. The key `silent` says what
+    /// orch does with the job if the scanner gives no valid answer: `allow` or `refuse`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>)]
     pub scanner: Option<Value>,

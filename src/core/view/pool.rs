@@ -11,15 +11,15 @@ use crate::open_enum::open_enum;
 #[derive(Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PutPool {
-    /// The node class that defines the pool. A class is a label that a node gets from its agent's
-    /// flag `--class`. All nodes of this class belong to the pool.
+    /// The node class that defines the pool. A class is a label that you give to a node by starting
+    /// the agent with the flag `--class`. All nodes of this class belong to the pool.
     pub class: String,
     /// The minimum number of nodes [default: 0].
     #[serde(default)]
     pub min: usize,
     /// The maximum number of nodes.
     pub max: usize,
-    /// The URL to which orch posts its requests to start or stop nodes. It is stored encrypted.
+    /// The URL to which orch posts requests to start or stop nodes. The URL is stored encrypted.
     pub webhook: Option<String>,
     /// The batch job that orch runs for each request to start or stop nodes, as `NAME` or
     /// `PROJECT/NAME`. The job gets the request as JSON in the environment variable `ORCH_POOL`.
@@ -43,8 +43,8 @@ pub struct PutPool {
 pub struct PoolRow {
     /// The pool's name.
     pub name: String,
-    /// The node class that defines the pool. A class is a label that a node gets from its agent's
-    /// flag `--class`. All nodes of this class belong to the pool.
+    /// The node class that defines the pool. A class is a label that you give to a node by starting
+    /// the agent with the flag `--class`. All nodes of this class belong to the pool.
     pub class: String,
     /// The pool's state.
     pub state: PoolRowState,
@@ -84,7 +84,9 @@ pub struct PoolRow {
 
 open_enum! {
     /// The state of a node pool. A pool is a group of nodes that orch grows and shrinks with
-    /// demand.
+    /// demand. `growing`: new nodes are being started. `shrinking`: a node is being drained or
+    /// stopped. `steady`: no node is being added or removed. `paused`: the pool's growing and
+    /// shrinking is paused.
     PoolRowState {
         Steady = "steady",
         Growing = "growing",

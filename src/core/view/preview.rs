@@ -24,7 +24,7 @@ pub struct PreviewSettings {
     /// template project has a lower limit for a resource, that limit is the default instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max: Option<String>,
-    /// How long each preview stays after its last commit [default: 3d].
+    /// How long a preview is kept after the last commit to the preview's branch [default: 3d].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lifetime: Option<String>,
     /// The maximum number of previews that exist at once [default: 10].
@@ -37,8 +37,8 @@ pub struct PreviewSettings {
     /// Whether scheduled workflows also run on their schedules in previews.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub schedules: bool,
-    /// Whether previews also get the secrets of the template project. If so, the template project
-    /// must not be the project that owns the source.
+    /// Whether previews also get the secrets of the template project. If this is true, the template
+    /// project must be a different project from the one that owns the source.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub secrets: bool,
 }
@@ -51,12 +51,13 @@ pub struct PreviewRow {
     /// The branch's name.
     pub branch: String,
     /// The temporary project that runs the branch's preview. To deploy the branch, orch creates a
-    /// source in this project, and names it after the original source.
+    /// second source in this project. That source has the same name as the original source.
     pub project: String,
     /// The ID of the branch's newest commit.
     pub commit: String,
-    /// The preview's state. While the preview exists, this is the state of the source that deploys
-    /// the branch into the preview's project. Otherwise it is `waiting`, `refused` or `ended`.
+    /// The preview's state. orch deploys the branch through a second source, in the preview's own
+    /// project. While the preview exists, this field has the state of that source. If the preview
+    /// does not exist, the value is `waiting`, `refused` or `ended`.
     pub state: SourceRowState,
     /// The reason why the preview is in its current state.
     pub message: String,

@@ -22,7 +22,7 @@ pub struct ProjectRow {
     pub name: String,
     /// The project's state.
     pub state: ProjectRowState,
-    /// The time since which the project has its state.
+    /// The time when the project entered its current state.
     pub state_since: Time,
     /// A free text that describes the project's purpose. It may be empty.
     pub description: String,
@@ -33,30 +33,34 @@ pub struct ProjectRow {
     pub members: BTreeMap<String, String>,
     /// The highest priority that the project's jobs may have.
     pub max_priority: u8,
-    /// The resources that a task reserves if its job file does not set them, by resource. CPU is in
-    /// cores, and memory and disk are in bytes.
+    /// The default amount of each resource that a task reserves. A default applies if the job file
+    /// sets no amount for that resource. CPU is in cores, and memory and disk are in bytes.
     pub defaults: BTreeMap<String, f64>,
     /// Placement constraints for all jobs of the project, for example `node.class == gpu`. The jobs
-    /// run only on nodes that match all of them.
+    /// run only on nodes that meet all of these constraints.
     pub nodes: Vec<String>,
-    /// Whether the project has its nodes to itself, so that jobs of other projects don't run there.
-    /// Its nodes are those that match the placement constraints in the project's setting `nodes`.
+    /// Whether the project's nodes are reserved for this project, so that jobs of other projects
+    /// don't run there. The project's nodes are the nodes that meet the placement constraints in
+    /// the setting `nodes`.
     pub exclusive: bool,
-    /// Whether the project is isolated from other projects on the same nodes. If so, its tasks
-    /// without an image run as a separate Unix user. Its named volumes also get a prefix, so their
-    /// names can't conflict with those of other projects.
+    /// Whether the project is isolated from other projects on the same nodes. In an isolated
+    /// project, tasks that are host processes (not containers) run as a separate Unix user. The
+    /// project's volume names also get a prefix, so they can't conflict with the volume names of
+    /// other projects.
     pub isolate: bool,
     /// Whether the project has its own namespace for app and job IDs in orch's Marathon-compatible
     /// and Chronos-compatible APIs. If so, the project's tokens see only the IDs in that namespace.
     /// Otherwise the project shares one namespace with other projects.
     #[serde(default)]
     pub own_ids: bool,
-    /// The project's weight when projects compete for capacity beyond their guaranteed resources. A
-    /// higher weight gives the project a larger share.
+    /// The project's weight when projects compete for capacity. The weight applies to capacity
+    /// beyond the amounts that are guaranteed to each project. A higher weight gives the project a
+    /// larger share.
     pub weight: u32,
-    /// The project's dominant share: the largest fraction of any of the cluster's resources that it
-    /// reserves, divided by its `weight`. Among replicas of equal priority, those of the project
-    /// with the lowest share are placed first.
+    /// The project's dominant share of the cluster. For each resource, orch calculates which
+    /// fraction of the cluster's total the project reserves. The share is the largest of these
+    /// fractions, divided by the project's `weight`. Among replicas of equal priority, orch first
+    /// places the replicas of the project with the lowest share.
     pub share: f64,
     /// For each resource, how much the project reserves and how much it may reserve. The keys are
     /// `cpu`, `memory`, `disk`, `gpu`, `replicas`, `jobs`, `volumes`, `messages` (bytes stored in
@@ -68,16 +72,17 @@ pub struct ProjectRow {
     pub message: String,
     /// The time when the project was created.
     pub created_at: Time,
-    /// The name of the token that created the project. Empty if the project was created implicitly,
-    /// because a job, a variable or a token referred to it before it existed.
+    /// The name of the token that created the project. Empty if orch created the project
+    /// automatically. That happens when a job, a variable or a token refers to a project that does
+    /// not exist yet.
     pub created_by: String,
 }
 
 open_enum! {
     /// The state of a project. `inactive`: submitted jobs wait until the project is started.
-    /// `active`: jobs run. `paused`: no new replica or workflow run starts. `completed`: its jobs
-    /// are stopped, and it is read-only. `deleting`: it disappears when its last replica has
-    /// stopped.
+    /// `active`: jobs run. `paused`: no new replica or workflow run starts. `completed`: the
+    /// project's jobs are stopped, and the project is read-only. `deleting`: the project disappears
+    /// once all of its replicas have stopped.
     ProjectRowState {
         Inactive = "inactive",
         Active = "active",
@@ -101,7 +106,8 @@ impl From<ProjectState> for ProjectRowState {
 
 /// A project's quota for one resource, and how much of that resource the project reserves. Amounts
 /// are in cores for CPU, and in bytes for sizes. Other amounts are counts. A project can have a
-/// guarantee: an amount that it gets whatever other projects run.
+/// guarantee. A guarantee is an amount that is available to the project, even when other projects
+/// compete for the resource.
 #[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 pub struct QuotaRow {
     /// The amount that is reserved now.
@@ -132,32 +138,32 @@ pub struct ProjectStatus {
     pub row: ProjectRow,
     /// The jobs that have replicas waiting for a node, ordered by priority and age.
     pub waiting_jobs: Vec<WaitingJob>,
-    /// The project's budget, which limits what the runs of its workflows may spend, with the
-    /// spending in the current period. Not set if the project has no budget.
+    /// The project's budget, and the amounts spent in the current period. The budget limits what
+    /// the project's workflow runs may spend. Not set if the project has no budget.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub budget: Option<Spending>,
     /// The names of the admission policies that apply to the project's jobs. Such a policy has
     /// rules that a job must meet to be accepted.
     pub policies: Vec<String>,
     /// The host names, URL paths, volumes and networks that this project owns, or that other
-    /// projects share with it. Shared ones are listed first. The list may omit some that are not
-    /// shared.
+    /// projects share with this project. Shared entries are listed first. The list may omit some
+    /// entries that are not shared.
     #[serde(default)]
     pub names: Vec<NameRow>,
     /// The number of further host names, paths, volumes and networks that the project owns, but
     /// that this response does not list.
     #[serde(default)]
     pub more_names: u64,
-    /// The settings that existing jobs of the project may keep, although a new job would be refused
-    /// for them. The jobs already had these settings before the cluster began to enforce
-    /// permissions and to separate projects.
+    /// The exceptions for existing jobs of the project. An exception lets a job keep a setting that
+    /// orch would refuse in a new job. The job already had the setting before the cluster began to
+    /// enforce permissions and to separate projects.
     #[serde(default)]
     pub exceptions: Vec<ExceptionRow>,
 }
 
 /// The ownership of a name, in the status of a project. A name is a host name, a URL path, a
-/// volume, a network, or a shared job. Only one project can own a name. Other projects can use the
-/// name only if its owner shares it with them.
+/// volume, a network, or a shared job. Only one project can own a name. Another project can use the
+/// name only if the owner shares the name with that project.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NameRow {
     /// The kind of the name.
@@ -167,8 +173,9 @@ pub struct NameRow {
     /// The project that owns the name. Empty if the owner has released the name, so that no project
     /// owns it.
     pub owner: String,
-    /// The other projects that may use the name, or `*` for all projects. Only the owner sees this
-    /// list: it is empty in the status of any other project.
+    /// The other projects that may use the name, or `*` for all projects. The list is filled only
+    /// in the status of the project that owns the name. In the status of any other project, the
+    /// list is empty.
     pub shared_with: Vec<String>,
 }
 
@@ -202,15 +209,16 @@ impl From<NameKind> for OwnedNameKind {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NameRequest {
-    /// The change: `claim` makes the project the name's owner, `release` ends its ownership,
-    /// `share` lets another project use the name, and `unshare` ends that.
+    /// The change to make. `claim` makes the project the name's owner. `release` ends the project's
+    /// ownership. `share` lets another project use the name. `unshare` withdraws that permission
+    /// from the other project.
     pub action: String,
     /// The kind of the name.
     pub kind: OwnedNameKind,
     /// The name.
     pub name: String,
-    /// The project with which to share the name or to stop sharing it, or `*` for all projects. It
-    /// applies only to the actions `share` and `unshare`.
+    /// The other project in the actions `share` and `unshare`. That project gains or loses the
+    /// right to use the name. `*` means all projects. Other actions don't use this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub with: Option<String>,
 }
@@ -229,7 +237,7 @@ pub struct ExceptionRow {
     /// `uses the network of the host`.
     pub keeps: String,
     /// The permission that would be needed to submit a new job with the same setting. Empty if the
-    /// exception is the use of a name, such as a host name, that another project owns.
+    /// exception lets the job use something that another project owns, such as a host name.
     pub permission: String,
 }
 
@@ -272,9 +280,9 @@ pub struct ProjectRequest {
     /// It applies only when the project is created.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub inactive: bool,
-    /// An existing project to use as a template: the new project gets a copy of its settings,
-    /// budget, variables and policies, but not of its secrets. It applies only when the project is
-    /// created.
+    /// An existing project to use as a template. The new project gets a copy of the template's
+    /// settings, budget, variables and policies. Secrets are not copied. This field applies only
+    /// when the project is created.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub like: Option<String>,
     /// The project's purpose.
@@ -286,27 +294,30 @@ pub struct ProjectRequest {
     pub members: BTreeMap<String, Option<String>>,
     /// The highest priority that the project's jobs may have, 1 to 100.
     pub max_priority: Option<u8>,
-    /// The resources that a task reserves if its job file does not set them. The keys are `cpu`,
-    /// `memory` and `disk`.
+    /// The default amount of each resource that a task reserves. A default applies if the job file
+    /// sets no amount for that resource. The keys are `cpu`, `memory` and `disk`.
     #[schema(value_type = BTreeMap<String, Amount>)]
     pub defaults: BTreeMap<String, Option<Amount>>,
     /// Placement constraints for all jobs of the project, for example `node.class == gpu`. The jobs
-    /// run only on nodes that match all of them.
+    /// run only on nodes that meet all of these constraints.
     pub nodes: Option<Vec<String>>,
-    /// Whether the project has its nodes to itself, so that jobs of other projects don't run there.
-    /// Its nodes are those that match the placement constraints in the project's setting `nodes`.
+    /// Whether the project's nodes are reserved for this project, so that jobs of other projects
+    /// don't run there. The project's nodes are the nodes that meet the placement constraints in
+    /// the setting `nodes`.
     pub exclusive: Option<bool>,
-    /// Whether the project is isolated from other projects on the same nodes. If so, its tasks
-    /// without an image run as a separate Unix user. Its named volumes also get a prefix, so their
-    /// names can't conflict with those of other projects.
+    /// Whether the project is isolated from other projects on the same nodes. In an isolated
+    /// project, tasks that are host processes (not containers) run as a separate Unix user. The
+    /// project's volume names also get a prefix, so they can't conflict with the volume names of
+    /// other projects.
     pub isolate: Option<bool>,
     /// Whether the project has its own namespace for app and job IDs in orch's Marathon-compatible
     /// and Chronos-compatible APIs. If so, the project's tokens see only the IDs in that namespace.
     /// Otherwise the project shares one namespace with other projects.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub own_ids: Option<bool>,
-    /// The amounts of resources that the project gets whatever other projects run. The keys are
-    /// `cpu`, `memory`, `disk` and `gpu`.
+    /// The project's guaranteed amount of each resource. This amount is available to the project
+    /// even when other projects compete for the resource. The keys are `cpu`, `memory`, `disk` and
+    /// `gpu`.
     #[schema(value_type = BTreeMap<String, Amount>)]
     pub guaranteed: BTreeMap<String, Option<Amount>>,
     /// The upper limits of the project's quota. The keys are `cpu`, `memory`, `disk`, `gpu`,
@@ -314,8 +325,9 @@ pub struct ProjectRequest {
     /// (bytes of images pushed to the cluster).
     #[schema(value_type = BTreeMap<String, Amount>)]
     pub max: BTreeMap<String, Option<Amount>>,
-    /// The project's weight when projects compete for capacity beyond their guaranteed resources. A
-    /// higher weight gives the project a larger share.
+    /// The project's weight when projects compete for capacity. The weight applies to capacity
+    /// beyond the amounts that are guaranteed to each project. A higher weight gives the project a
+    /// larger share.
     pub weight: Option<u32>,
 }
 

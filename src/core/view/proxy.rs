@@ -30,9 +30,8 @@ pub struct ProxyRow {
     pub requests: f64,
     /// The proxy's ports.
     pub ports: Vec<ProxyPort>,
-    /// Descriptions of the proxy's problems, each with its remedy. For example, the proxy can't
-    /// reach a job, has not received a job's last change, or has stopped reusing its connections to
-    /// a replica.
+    /// Descriptions of the proxy's problems, each with a remedy. For example, the proxy can't reach
+    /// a job, has not received a job's last change, or no longer reuses connections to a replica.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<String>,
 }
@@ -45,8 +44,8 @@ pub struct ProxyList {
     /// The names of the proxies that have stopped reporting without signing off.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost: Vec<String>,
-    /// Warnings about proxies that run as jobs, but have sent no status report to the server that
-    /// answers. Each warning includes its remedy.
+    /// Warnings about proxies that run as jobs, but have not reported their status to the server
+    /// that sent this response. Each warning includes a remedy.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
@@ -76,9 +75,9 @@ pub struct CertificateRow {
     /// Where the certificate comes from: `given` if an operator has supplied it, or `acme` if orch
     /// orders it from a certificate authority through the ACME protocol.
     pub origin: String,
-    /// The state of the certificate. While orch is obtaining or renewing the certificate, this is
-    /// instead the state of its request to the certificate authority. It is `skipped` if orch
-    /// requests no certificate for the host name.
+    /// The state of the certificate. While orch is obtaining or renewing the certificate, the value
+    /// is instead the state of orch's request to the certificate authority. The value is `skipped`
+    /// if orch requests no certificate for the host name.
     #[serde(default)]
     pub state: CertificateState,
     /// The authority that has signed the certificate.
@@ -111,7 +110,7 @@ open_enum! {
         Waiting = "waiting",
         /// The request for the certificate from the ACME certificate authority has failed.
         Failed = "failed",
-        /// No certificate is ordered for this name.
+        /// orch requests no certificate for this host name.
         Skipped = "skipped",
     }
 }

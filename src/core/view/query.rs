@@ -132,8 +132,8 @@ pub struct PromQuery {
     pub query: String,
     /// The point in time: RFC 3339, or seconds since 1970 [default: now].
     pub time: Option<String>,
-    /// A timeout for the query, in seconds or as a duration such as 5s. It can only shorten the
-    /// default [default: 30s].
+    /// A timeout for the query, in seconds or as a duration such as 5s. The timeout can't be longer
+    /// than the default [default: 30s].
     pub timeout: Option<String>,
     /// Maximum number of results [default: all].
     pub limit: Option<usize>,
@@ -152,8 +152,8 @@ pub struct PromRange {
     pub end: String,
     /// The interval between two points in time: seconds, or a duration such as 5m.
     pub step: String,
-    /// A timeout for the query, in seconds or as a duration such as 5s. It can only shorten the
-    /// default [default: 30s].
+    /// A timeout for the query, in seconds or as a duration such as 5s. The timeout can't be longer
+    /// than the default [default: 30s].
     pub timeout: Option<String>,
     /// Maximum number of results [default: all].
     pub limit: Option<usize>,
@@ -170,8 +170,8 @@ pub struct PromSeries {
     pub start: Option<String>,
     /// Only series with samples until this time [default: now].
     pub end: Option<String>,
-    /// A timeout for the query, in seconds or as a duration such as 5s. It can only shorten the
-    /// default [default: 30s].
+    /// A timeout for the query, in seconds or as a duration such as 5s. The timeout can't be longer
+    /// than the default [default: 30s].
     pub timeout: Option<String>,
     /// Maximum number of results [default: all].
     pub limit: Option<usize>,
@@ -207,7 +207,8 @@ pub struct ListAllocations {
     pub job: Option<String>,
     /// Only allocations on this node.
     pub node: Option<String>,
-    /// Whether to also list the allocations that have ended and were replaced by newer ones.
+    /// Whether to also list old allocations, which have ended and have been replaced by newer
+    /// allocations.
     pub all: bool,
     /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
@@ -406,8 +407,8 @@ pub struct Exec {
     pub workdir: Option<String>,
 }
 
-/// Parameters of a request to run a command in a new container. They select the job's replica whose
-/// settings the new container gets.
+/// Parameters of a request to run a command in a new container. The new container copies the
+/// settings of one replica of a job. These parameters select that replica.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -476,17 +477,17 @@ pub struct WriteVariable {
     /// of a project's variables.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub cluster: bool,
-    /// Whether the value is JSON instead of text. A job inherits the variables of its project, and
-    /// a project those of the cluster. A JSON object is merged with the inherited object at the
-    /// same path, and `null` removes an inherited value.
+    /// Whether the value is JSON instead of text. This matters for inheritance: a job inherits the
+    /// project's variables, and a project inherits the cluster's variables. A JSON object is merged
+    /// with the inherited object at the same path, and `null` removes an inherited value.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub json: bool,
-    /// Whether to lock the variable, so that the projects or jobs that inherit it can't override it
-    /// [default: the lock stays as it is].
+    /// Whether to lock the variable. Projects and jobs that inherit a locked variable can't
+    /// override the variable's value [default: the lock stays as it is].
     pub lock: Option<bool>,
-    /// Changing a variable can start deployments of the jobs that use it. If this is true, the
-    /// response must list all of those deployments. The HTTP status is then 503 if they are not
-    /// known yet.
+    /// Whether the response must list all deployments that this change starts. Changing a variable
+    /// can start deployments of the jobs that use the variable. If this is true and the deployments
+    /// are not known yet, the HTTP status is 503.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub deployments: bool,
 }
@@ -510,8 +511,8 @@ pub struct ReadVariable {
     pub consistency: ConsistencyChoice,
 }
 
-/// Parameters of a request that gives a variable the value of an earlier revision again. Each write
-/// of a variable makes a numbered revision.
+/// Parameters of a request to reset a variable to the value of an earlier revision. Each write of a
+/// variable makes a numbered revision.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -525,12 +526,12 @@ pub struct RollbackVariable {
     /// of a project's variables.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub cluster: bool,
-    /// The number of the revision whose value the variable gets again [default: the revision before
-    /// the latest].
+    /// The number of the revision to which the variable's value is reset [default: the revision
+    /// before the latest].
     pub to: Option<u64>,
-    /// Changing a variable can start deployments of the jobs that use it. If this is true, the
-    /// response must list all of those deployments. The HTTP status is then 503 if they are not
-    /// known yet.
+    /// Whether the response must list all deployments that this change starts. Changing a variable
+    /// can start deployments of the jobs that use the variable. If this is true and the deployments
+    /// are not known yet, the HTTP status is 503.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub deployments: bool,
 }
@@ -556,12 +557,13 @@ pub struct RestoreSnapshot {
     /// Whether to restore the snapshot even if the keys that encrypted its secrets are lost.
     /// Everything that was encrypted with those keys stays unreadable.
     pub without_keyring: bool,
-    /// Whether to leave the cluster's ZooKeeper data out of the restore. Its znodes, sessions and
-    /// migrations then stay as they are.
+    /// Whether to leave the cluster's ZooKeeper data out of the restore. If true, the cluster's
+    /// current znodes, ZooKeeper sessions and ZooKeeper migrations stay unchanged.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub keep_zk: bool,
-    /// Whether to also reset the topics (message queues) that exist now, with their messages and
-    /// subscriptions, to their state in the snapshot. Otherwise existing topics stay as they are.
+    /// Whether the restore also overwrites the topics (message queues) that exist now. If true,
+    /// these topics get the messages and subscriptions that are in the snapshot. If false, existing
+    /// topics stay unchanged.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub replace_topics: bool,
     /// Whether the restore is a drill on a test cluster. If so, work that affects outside systems,
@@ -577,8 +579,9 @@ pub struct RestoreSnapshot {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct EventsQuery {
-    /// Only events whose number (their field `index`) is greater than this. Without it, a stream
-    /// has only new events, and a request with `follow=false` gets all events that are kept.
+    /// Only events whose number (the field `index`) is greater than this value. Without this
+    /// parameter, a stream has only new events, and a request with `follow=false` gets all stored
+    /// events.
     pub since: Option<u64>,
     /// Only events since this time (RFC 3339).
     pub since_time: Option<String>,
@@ -661,8 +664,8 @@ pub struct WriteZkNode {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct RemoveServer {
-    /// Whether to remove the server without first copying its container images to other servers.
-    /// Pushed images that only this server has are then lost.
+    /// Whether to skip copying the server's container images to other servers before the removal.
+    /// If true, an image that was pushed to the cluster is lost if no other server has that image.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
 }
@@ -742,12 +745,13 @@ pub struct WatchZk {
 }
 
 /// Parameters of a request that uploads ZooKeeper data to an import. An import copies znodes and
-/// sessions from ZooKeeper to orch. The body has them as rows, grouped in numbered chunks.
+/// sessions from ZooKeeper to orch. The request's body has the znodes and sessions as rows, grouped
+/// in numbered chunks.
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ZkRowsQuery {
-    /// The import's current generation, as its status reports it. The generation is a counter that
-    /// increases whenever the import starts over.
+    /// The import's current generation, as shown in the import's status. The generation is a
+    /// counter that increases whenever the import starts over.
     pub generation: u64,
     /// The number of the first chunk in the body.
     #[serde(default)]
@@ -755,12 +759,12 @@ pub struct ZkRowsQuery {
 }
 
 /// Parameters of a request that uploads ZooKeeper transactions to an import. An import copies a
-/// znode tree from ZooKeeper to orch, and applies these transactions to its copy.
+/// znode tree from ZooKeeper to orch. The uploaded transactions are applied to the copied tree.
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ZkTransactionsQuery {
-    /// The import's current generation, as its status reports it. The generation is a counter that
-    /// increases whenever the import starts over.
+    /// The import's current generation, as shown in the import's status. The generation is a
+    /// counter that increases whenever the import starts over.
     pub generation: u64,
     /// The ID (zxid) of the last ZooKeeper transaction that the import's copy already contains, for
     /// example `0x1f`. The transactions in the body are those that follow it.

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 /// A request to rebalance the cluster. Rebalancing moves replicas to other nodes, to improve how
-/// they are packed and spread.
+/// the replicas are packed and spread.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RebalanceRequest {

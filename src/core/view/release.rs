@@ -29,8 +29,8 @@ pub struct ReleaseRequest {
     /// `JOB` for the project `default`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub removes: Vec<String>,
-    /// Whether the cluster undoes the whole release if one of its jobs fails, by returning the jobs
-    /// to their earlier definitions.
+    /// Whether the cluster automatically undoes the whole release if one of the release's jobs
+    /// fails. The undo returns the jobs to their earlier definitions.
     #[serde(default)]
     pub atomic: bool,
     /// Whether to look up the jobs' image names at their registries again. Replicas whose image has
@@ -38,9 +38,9 @@ pub struct ReleaseRequest {
     #[serde(default)]
     pub pull: bool,
     /// The exact images to use, for images that were pushed to the cluster beforehand. Each key is
-    /// an image name. Its value maps each platform to the digest that the push returned. Jobs in
-    /// the project that owns the image run these digests, even if another image was pushed under
-    /// the same name meanwhile.
+    /// an image name. The value maps each platform to the digest that the push returned. These
+    /// digests apply to the jobs of the project that owns the image. The jobs use these digests
+    /// even if another image has since been pushed under the same name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub pushed: BTreeMap<String, BTreeMap<String, String>>,
     /// Makes the request conditional: it succeeds only if the job's current version is this number.
@@ -67,9 +67,9 @@ pub struct ReleaseFile {
     pub variables: Option<String>,
 }
 
-/// The part of the response to a job submission that names its release. A release is a numbered
-/// record of jobs that were submitted together. Through it, the jobs can be followed and undone as
-/// one unit.
+/// The part of a job submission's response that identifies the release. A release is a numbered
+/// record of jobs that were submitted together. With the release's number, you can follow and undo
+/// the jobs as one unit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SubmittedRelease {
     /// The owning project.
@@ -99,8 +99,9 @@ pub struct PlannedRemoval {
     pub project: String,
     /// The job's name in its project.
     pub job: String,
-    /// Whether this job would be stopped before the release's other jobs are up, because one of
-    /// them needs something that it holds, such as a port. Normally it is stopped only afterwards.
+    /// Whether this job would be stopped early, before the release's other jobs are up. That
+    /// happens if this job holds something that another job of the release needs, such as a port.
+    /// Normally, this job would be stopped only after the other jobs are up.
     pub early: bool,
     /// When the job would stop, and why, for example `would stop when the other jobs are up`.
     pub message: String,
@@ -119,12 +120,12 @@ pub struct ReleaseRow {
     pub at: Time,
     /// The caller that submitted the release.
     pub by: String,
-    /// Whether the cluster undoes the whole release if one of its jobs fails, by returning the jobs
-    /// to their earlier definitions.
+    /// Whether the cluster automatically undoes the whole release if one of the release's jobs
+    /// fails. The undo returns the jobs to their earlier definitions.
     pub atomic: bool,
     /// The release's state. A release in progress is `deploying`, or `blocked` while a job has
-    /// failed or waits for an operator. An ended release is `succeeded`, `failed`, or `superseded`
-    /// if one of its jobs got another definition first.
+    /// failed or waits for an operator. An ended release is `succeeded`, `failed` or `superseded`.
+    /// `superseded` means that one of the jobs got another definition before the release ended.
     pub state: ReleaseState,
     /// The reason why the release is in its current state, in one line. It may be empty.
     pub message: String,
@@ -142,15 +143,16 @@ pub struct ReleaseRow {
     /// release, or if the cluster no longer keeps it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undo_state: Option<ReleaseState>,
-    /// Why an undo did not take place. For a failed release that was submitted with automatic undo
-    /// (`atomic`), this says why the cluster did not undo it. For a release that is itself an undo,
-    /// this says why a job could not return to its earlier definition.
+    /// The reason why an undo did not take place. If this release has failed and was submitted with
+    /// automatic undo (`atomic`), the text says why the cluster did not undo the release. If this
+    /// release is itself an undo, the text says why a job could not return to its earlier
+    /// definition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undo_refusal: Option<String>,
-    /// The jobs whose progress the release tracks. These are the jobs that it has changed, and the
-    /// unchanged jobs that were not up yet when it was submitted.
+    /// The jobs whose progress the release tracks. The list has every job that the release changed.
+    /// The list also has each unchanged job that was not up yet when the release was submitted.
     pub jobs: Vec<ReleaseJobRow>,
-    /// The jobs that the release stops instead of deploying.
+    /// The jobs that the release was asked to stop.
     pub removals: Vec<RemovalRow>,
     /// The number of the release's jobs that this response omits, because the caller may not read
     /// them.
@@ -180,22 +182,23 @@ pub struct ReleaseJobRow {
     /// The job's type, such as `service`. Absent if the job was deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub r#type: Option<String>,
-    /// The job's last version before the release that was healthy or had completed. Undoing the
-    /// release returns the job to this version. Absent if the job was new or stopped.
+    /// The job's last good version before this release. A good version is one that was healthy or
+    /// had completed. Undoing the release returns the job to this version. Absent if the job was
+    /// new or stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<u64>,
-    /// The version of the job that the release deploys. The release may have left the job
-    /// unchanged, or returned it to an earlier definition. In those cases, this is the version that
-    /// originally had that definition.
+    /// The version of the job that the release deploys. If the release left the job's definition
+    /// unchanged or restored an earlier definition, the value is the version in which that
+    /// definition first appeared.
     pub after: u64,
     /// The job's current version; absent if it was deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
     /// How far the job has got with deploying the definition that the release submitted.
     pub state: ReleaseJobState,
-    /// Whether this job's return to its earlier definition is postponed during an undo. That
-    /// happens if the job must keep serving its load balancer routes until another job is up and
-    /// can take them over.
+    /// Whether an undo has postponed this job's return to the earlier definition. That happens if
+    /// this job must keep serving load balancer routes until another job is up and can take over
+    /// the routes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deferred: bool,
     /// The number of healthy replicas that run the definition that the release submitted.
@@ -205,7 +208,7 @@ pub struct ReleaseJobRow {
     pub healthy_other: u32,
     /// What the job waits for, or why it has failed, in one line; may be empty.
     pub message: String,
-    /// Another job that this job waits for, and that needs an operator's action before this job can
+    /// Another job that blocks this job. An operator must act on the other job before this job can
     /// start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub blocked_by: Option<BlockingJob>,
@@ -236,20 +239,21 @@ pub struct RemovalRow {
     pub state: RemovalState,
     /// Why the job was stopped. `replaced`: the release's other jobs are up. `never_up`: this job
     /// had never been up. The values `port`, `volume`, `host_path`, `device`, `host_name`, `quota`
-    /// and `capacity` mean that it was stopped early, because a job of the release needed that
-    /// resource.
+    /// and `capacity` each name a resource. This job was stopped early because another job of the
+    /// release needed that resource.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<String>,
-    /// The state in words. If the release has ended and the job still runs, it also says what to
-    /// do.
+    /// A sentence that says whether the release has stopped the job. If the release has ended and
+    /// the job still runs, the text also says what to do.
     pub message: String,
 }
 
 open_enum! {
-    /// Whether a release has stopped a job that it was asked to stop. A release is a submission of
-    /// several jobs as one unit. `left_undone`: the release has ended, and the job still runs.
-    /// `cancelled`: the job was submitted again or stopped by other means, or the release was
-    /// undone.
+    /// The progress of stopping a job as part of a release. A release is a submission of several
+    /// jobs as one unit, and can also stop jobs. `pending`: the job will stop when the release's
+    /// other jobs are up. `stopped`: the release has stopped the job. `left_undone`: the release
+    /// has ended, and the job still runs. `cancelled`: the job was submitted again or stopped by
+    /// other means, or the release was undone.
     RemovalState {
         Pending = "pending",
         Stopped = "stopped",
@@ -264,7 +268,7 @@ open_enum! {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct UndoRequest {
-    /// The names of the release's jobs that stay as they are.
+    /// The names of the jobs to leave out of the undo. These jobs stay unchanged.
     pub except: Vec<String>,
     /// Whether to only return what would change.
     pub dry_run: bool,
@@ -283,14 +287,14 @@ pub struct UndoReply {
     pub release: Option<u64>,
     /// The jobs that return to an earlier version.
     pub returns: Vec<UndoReturn>,
-    /// The jobs that the undone release had added. They are stopped once the jobs that return to an
-    /// earlier version are up.
+    /// The jobs that the undo stops, because the undone release had added them. These jobs are
+    /// stopped last, after the other jobs have returned to their earlier versions and are up.
     pub stops: Vec<String>,
     /// The jobs that have their earlier definition already.
     pub unchanged: Vec<String>,
     /// Warnings, for example about a secret that has changed since the undone release.
     pub warnings: Vec<String>,
-    /// A text to show to the user. It reminds them that an undo does not restore data or secrets.
+    /// A text to show to the user, as a reminder that an undo does not restore data or secrets.
     pub note: String,
 }
 
@@ -305,8 +309,8 @@ pub struct UndoReturn {
     /// The earlier version whose definition the job gets back.
     pub to: u64,
     /// The new version of the job that the undo creates, as a copy of the earlier definition.
-    /// Absent in a dry run. Also absent if the job's return is postponed until another job can take
-    /// over its load balancer routes.
+    /// Absent in a dry run. Also absent if the undo of this job is postponed until another job can
+    /// take over this job's load balancer routes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
 }

@@ -11,8 +11,8 @@ use super::open_enum::open_enum;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RestorePauseStatus {
     /// Whether the snapshot was restored as a drill on a test cluster. After a normal restore,
-    /// alert notifications resume as soon as a new agent joins the cluster. After a drill, they
-    /// stay paused.
+    /// alert notifications resume as soon as a new agent joins the cluster. After a drill, the
+    /// notifications stay paused even then.
     pub rehearsal: bool,
     /// The paused work, by kind; empty if nothing is paused.
     pub items: Vec<PausedWork>,
@@ -40,24 +40,26 @@ pub struct PausedWork {
 }
 
 open_enum! {
-    /// A kind of work that affects systems outside the cluster, and that restoring a snapshot can
-    /// therefore pause. `receivers` send alert notifications, `pools` are node pools, `sources`
-    /// deploy from Git repositories, `certificates` are orders by ACME, and `exports` send out the
-    /// audit log and traces.
+    /// A kind of work that restoring a snapshot can pause, because the work affects systems outside
+    /// the cluster. `receivers` means sending alert notifications. `pools` means growing and
+    /// shrinking node pools. `sources` means deploying from Git repositories. `certificates` means
+    /// ordering TLS certificates through ACME. `exports` means sending out the audit log and
+    /// traces.
     PausedWorkKind {
         /// Notifications about alerts, and the regular heartbeat requests to outside monitoring
         /// services.
         Receivers = "receivers",
         Backups = "backups",
         Pools = "pools",
-        /// Deployments from Git repositories. This includes the temporary deployments of branches
-        /// (previews), and the reports about deployments.
+        /// Deployments from Git repositories. The pause also covers previews, which are temporary
+        /// deployments of branches, and the sending of reports about deployments.
         Sources = "sources",
         /// The schedules, steps and notifications of workflows.
         Workflows = "workflows",
         BatchJobs = "batch_jobs",
         ZkMigrations = "zk_migrations",
-        /// Orders of certificates by ACME, with their DNS records.
+        /// Requests for TLS certificates to an ACME certificate authority, and the DNS records for
+        /// these requests.
         Certificates = "certificates",
         /// Exports of the audit log and of traces.
         Exports = "exports",

@@ -19,8 +19,8 @@ pub struct RoleRow {
     pub built_in: bool,
     /// The permissions of the role, for example `write:job:web-*`.
     pub rules: Vec<String>,
-    /// The bindings that grant this role to users, groups, tokens and others, as far as the caller
-    /// may see them.
+    /// The bindings that grant this role to users, groups, tokens and others. The list has only the
+    /// bindings that the caller may see.
     pub bindings: Vec<BindingRow>,
 }
 
@@ -59,8 +59,8 @@ pub struct IssuerSettings {
     /// The URL of the OpenID Connect provider, as in the claim `iss` of its tokens.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
-    /// The CA certificates (PEM) with which orch verifies the issuer's HTTPS server [default: those
-    /// that the host of the orch server trusts].
+    /// The CA certificates (PEM) with which orch verifies the issuer's HTTPS server [default: the
+    /// CA certificates that are trusted on the orch server's host].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca: Option<String>,
     /// orch's client ID at the issuer, for logins.
@@ -72,8 +72,9 @@ pub struct IssuerSettings {
     /// The scopes that a login asks for beside `openid` [default: email, profile].
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub scopes: Vec<String>,
-    /// The required value of the claim `aud` in JWTs that programs send directly to the API. If
-    /// absent, the API does not accept such JWTs of this issuer.
+    /// The value that the claim `aud` must have when a program sends one of this issuer's JWTs
+    /// directly to the API. If no value is set, the API does not accept JWTs that are sent this
+    /// way.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub audience: Option<String>,
     /// The claim with the user's name [default: sub].
@@ -86,8 +87,8 @@ pub struct IssuerSettings {
     /// [default: the string is one group].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub groups_separator: Option<String>,
-    /// Claims that each of the issuer's tokens must have: a map from the claim's name to a pattern
-    /// that its value must match.
+    /// The claims that each of the issuer's tokens must have. Each key is the name of a claim. The
+    /// value is a pattern that the claim must match.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub require: BTreeMap<String, String>,
     /// How long a login is valid [default: 12h].
@@ -185,8 +186,8 @@ pub struct DeviceRequest {
 /// login with a browser on any machine. Meanwhile the client polls for the result.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeviceBegun {
-    /// The URL of the identity provider's page on which the user enters the code from this
-    /// response, to confirm the login.
+    /// The URL of the identity provider's page on which the user confirms the login. On that page,
+    /// the user enters the code that this response has in `user_code`.
     pub url: String,
     /// The code that the user enters on the identity provider's page, to confirm the login.
     pub user_code: String,

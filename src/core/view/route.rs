@@ -21,12 +21,12 @@ pub struct RouteRow {
     /// Where clients reach the route on the proxies. Each entry is a host name with a path, or a
     /// port of the proxies, written like `port 10000`.
     pub places: Vec<String>,
-    /// The route's URLs. Each key is one of the route's host names with its path, and the value is
-    /// the full URL for it. A URL is listed only while a proxy serves it.
+    /// The route's URLs. Each key is a host name of the route, followed by the path. The value is
+    /// the full URL for that host name and path. A URL is listed only while a proxy serves the URL.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub urls: BTreeMap<String, String>,
-    /// The names of the groups of proxies that serve the route. A proxy joins a group with its flag
-    /// `--proxy-group`. A proxy without that flag serves all routes.
+    /// The names of the groups of proxies that serve the route. A proxy joins a group by being
+    /// started with the flag `--proxy-group`. A proxy without that flag serves all routes.
     pub groups: Vec<String>,
     /// The traffic rules that the job file sets for the route. Each is named by its key in the job
     /// file, for example `rate_limit`.

@@ -39,15 +39,15 @@ pub struct RunRow {
     /// code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
-    /// A shorter form of the explanation of the current state. The full explanation, in `message`,
-    /// may end with a command that the user can enter to continue the run. This form omits that
-    /// command, and is present only if there is one.
+    /// The explanation of the current state, without a suggested command. The full explanation is
+    /// in the field `message`, and may end with a command that the user can enter to continue the
+    /// run. This field is present only if `message` ends with such a command.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
     /// What started the run: `hand` (a manual request), `schedule`, `webhook`, `run` (another run),
-    /// `variable` (a variable was written), `push` (a Git commit), or `backfill` (a request for
-    /// runs for past scheduled times). `completed`, `failed` and `deployed` mean that another job
-    /// has succeeded, has failed or was deployed.
+    /// `variable` (a variable was written), `push` (a Git commit), `backfill` (a request to catch
+    /// up on past scheduled times), `completed` (another job has succeeded), `failed` (another job
+    /// has failed), or `deployed` (another job was deployed).
     pub trigger: String,
     /// The ID of the Git commit that the run is for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -72,7 +72,7 @@ pub struct RunRow {
 
 open_enum! {
     /// The state of a run of a workflow, in a response. A run is one numbered execution of a
-    /// workflow.
+    /// workflow. `queued` means that the run waits for an earlier run of the same workflow.
     RunState {
         Queued = "queued",
         Running = "running",
@@ -110,8 +110,8 @@ pub struct RunStatus {
     pub outputs: BTreeMap<String, Value>,
     /// The run's steps, in the order of the job file.
     pub tree: Vec<StepRow>,
-    /// The amounts that the run and its steps have spent, each with its budget. A budget limits
-    /// what runs of workflows may spend.
+    /// The amounts that the run and the run's steps have spent. Each amount is listed with the
+    /// budget that applies. A budget limits what runs of workflows may spend.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub spending: Vec<Spending>,
     /// The hash of the latest entry in the run's ledger. The ledger is a hash-chained log of what
@@ -136,9 +136,9 @@ pub struct StepRow {
     /// code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
-    /// A shorter form of the explanation of the current state. The full explanation, in `message`,
-    /// may end with a command that the user can enter to continue the run. This form omits that
-    /// command, and is present only if there is one.
+    /// The explanation of the current state, without a suggested command. The full explanation is
+    /// in the field `message`, and may end with a command that the user can enter to continue the
+    /// run. This field is present only if `message` ends with such a command.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
     /// A command that the user can enter to let the step continue, if orch suggests one.
@@ -251,9 +251,9 @@ pub struct CellRow {
     /// code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
-    /// A shorter form of the explanation of the current state. The full explanation, in `message`,
-    /// may end with a command that the user can enter to continue the run. This form omits that
-    /// command, and is present only if there is one.
+    /// The explanation of the current state, without a suggested command. The full explanation is
+    /// in the field `message`, and may end with a command that the user can enter to continue the
+    /// run. This field is present only if `message` ends with such a command.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
     /// The question that the cell's running task has asked. The task waits for the answer.
@@ -271,8 +271,8 @@ pub struct CellRow {
     /// in the job file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cache: Option<CacheStatus>,
-    /// If the step starts another job or workflow: the job version or the run that this cell has
-    /// started. Present only while the cell is running.
+    /// The job version or workflow run that this cell has started. Present only if the step starts
+    /// another job or workflow, and only while the cell is running.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,
     /// The cell's outputs, for later steps.
@@ -287,7 +287,8 @@ pub struct CellRow {
 pub struct Ledger {
     /// The entries, oldest first.
     pub entries: Vec<LedgerRow>,
-    /// The hash of the last entry, which covers all before it.
+    /// The hash of the ledger's last entry. Since the entries are chained, this hash also covers
+    /// all earlier entries.
     pub hash: String,
     /// The name of the server that sent this response.
     pub server: String,
@@ -315,7 +316,8 @@ pub struct LedgerRow {
     /// A stable, machine-readable code for the details of what happened, if they have a code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
-    /// The SHA-256 digest of the previous entry's hash and of this entry.
+    /// The SHA-256 digest that is calculated over two inputs: the previous entry's hash, and this
+    /// entry.
     pub hash: String,
 }
 
@@ -408,15 +410,15 @@ pub struct ControlRuns {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<u32>,
     /// Whether to cancel without cleanup. Cleanup steps are the steps that normally still run after
-    /// a cancellation. If this is true, they are not started, and those that already run are
-    /// stopped. It applies only to the action `cancel`.
+    /// a cancellation. If this is true, no cleanup step is started, and running cleanup steps are
+    /// stopped. This field applies only to the action `cancel`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub now: bool,
 }
 
-/// The response to an incoming webhook request that started no run of its workflow. An earlier run
-/// is still active, and the workflow's setting `overlap: skip` forbids starting another one
-/// meanwhile.
+/// The response to an incoming webhook request, if the request did not start the workflow. An
+/// earlier run is still active, and the workflow's setting `overlap: skip` forbids starting another
+/// run meanwhile.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RunSkipped {
     /// The run's state; always `skipped`.
