@@ -28,12 +28,12 @@ pub struct SalvageReport {
     pub damage: Vec<String>,
 }
 
-/// Which entries of a stopped server's Raft log are lost. They can no longer be read from the
-/// server's data directory.
+/// Which entries of a stopped server's Raft log are lost. Lost entries can no longer be read from
+/// the server's data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum MissingWrites {
-    /// Every entry that the server has stored is included.
+    /// No entry is lost. The state that was read includes every entry that the server has stored.
     Nothing,
     /// Entries are lost, or the end of the log can't be verified.
     Entries {
@@ -69,8 +69,8 @@ pub struct RecoveryReport {
 /// stopped server.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct CompletedRecovery {
-    /// The Raft log index from which the recovered cluster continues. The same number is its Raft
-    /// term.
+    /// The Raft log index from which the recovered cluster continues. The recovered cluster also
+    /// uses this number as its Raft term.
     pub number: u64,
     /// The directory with the old log and snapshots.
     pub kept_in: String,

@@ -25,7 +25,7 @@ pub struct SecretRow {
     /// Whether the cluster lacks the key with which this version is encrypted, so that the value
     /// can't be read.
     pub lost: bool,
-    /// The jobs that use the secret. They are listed only with the secret's newest version.
+    /// The jobs that use the secret. Present only if this is the secret's newest version.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub jobs: Vec<String>,
 }
@@ -39,8 +39,8 @@ pub struct SecretWritten {
     pub changed: bool,
     /// The jobs whose replicas are replaced so that they get the new value.
     pub restarted: Vec<String>,
-    /// The jobs whose replicas keep running, and get a signal such as SIGHUP because of the new
-    /// value.
+    /// The jobs that are told about the new value by a signal, such as SIGHUP. The replicas of
+    /// these jobs keep running.
     pub signalled: Vec<String>,
     /// The deployments that bring the value to jobs; absent if there are none.
     #[serde(default, skip_serializing_if = "ValueDeployments::is_empty")]
@@ -112,7 +112,7 @@ pub struct ReadSecret {
 #[serde(default)]
 pub struct Rekey {
     /// Whether to rotate the key even if earlier encryption keys are lost on all servers. The
-    /// cluster then stops requiring those keys. Secrets that were encrypted with them stay
+    /// cluster then stops requiring the lost keys. Secrets that were encrypted with a lost key stay
     /// unreadable, and are reported as lost.
     pub without_keyring: bool,
 }

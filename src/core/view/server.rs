@@ -47,9 +47,9 @@ pub struct ServerRow {
     /// the server has no such port, or is unreachable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zk_tls_addr: Option<String>,
-    /// The milliseconds by which the server's clock is ahead of cluster time; negative if it is
-    /// behind. Cluster time is the common clock that the leader keeps. Absent if the server is
-    /// unreachable, or runs an older release of orch.
+    /// The milliseconds by which the server's clock is ahead of cluster time; negative if the
+    /// server's clock is behind. Cluster time is the common clock that the leader keeps. Absent if
+    /// the server is unreachable, or runs an older release of orch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock_ahead_ms: Option<i64>,
     /// Why the server is failing although it runs; absent if no fault is known.
@@ -61,8 +61,8 @@ pub struct ServerRow {
 }
 
 open_enum! {
-    /// Why a server is failing although it runs, in a response. Either its disk completes no write,
-    /// or other servers can't connect to it.
+    /// Why a server is failing although it runs, in a response. `disk_stalled`: the server's disk
+    /// completes no write. `unreachable`: other servers can't connect to the server.
     ServerFault {
         DiskStalled = "disk_stalled",
         Unreachable = "unreachable",
@@ -162,7 +162,7 @@ pub struct RestoreReply {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost_secrets: Vec<String>,
     /// The container images that have to be pushed to the cluster again, as `PROJECT/NAME
-    /// (DIGEST)`. No server is known to have them, and a snapshot does not contain images.
+    /// (DIGEST)`. No server is known to have these images, and a snapshot does not contain images.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub images_to_push: Vec<String>,
     /// The number of sessions of ZooKeeper clients that the restore has ended. orch serves such
@@ -174,17 +174,17 @@ pub struct RestoreReply {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zk_sessions_kept: Option<u64>,
     /// The number of ZooKeeper sessions that the restore has ended, but whose clients may not know
-    /// that yet. Such a session may have owned ephemeral znodes (ZooKeeper's temporary entries,
-    /// used for locks). No new ephemeral znode can be created next to those until the session's
-    /// client reconnects or times out.
+    /// that yet. Such a session may have owned ephemeral znodes, which are temporary entries in
+    /// ZooKeeper's tree, used for locks. Until the session's client reconnects or times out, no new
+    /// ephemeral znode can be created under the parents of those entries.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zk_sessions_revoked: Option<u64>,
-    /// Warnings about topics (message queues) that the restore has left unchanged, although they
-    /// are different in the snapshot.
+    /// Warnings about topics (message queues). Each of these topics differs from its state in the
+    /// snapshot, but the restore has left the topic unchanged.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
-    /// The work that is paused after the restore because it affects outside systems, such as
-    /// notifications and backups.
+    /// The work that is paused after the restore, such as notifications and backups. Such work is
+    /// paused because it affects systems outside the cluster.
     #[serde(default, skip_serializing_if = "RestorePauseStatus::is_empty")]
     pub paused: RestorePauseStatus,
 }
@@ -221,8 +221,8 @@ pub struct ProgramReceived {
     pub sha256: String,
 }
 
-/// A request to upgrade a server, by restarting it with the orch executable that was uploaded to
-/// it.
+/// A request to upgrade a server. The server restarts with the orch executable that was uploaded
+/// earlier.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StartProgram {

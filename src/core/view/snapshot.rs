@@ -47,8 +47,8 @@ pub struct SavedZkSummary {
     pub znodes: Option<u64>,
     /// ZooKeeper's checksum of all znodes, as `orch zk stat` shows it.
     pub digest: Option<String>,
-    /// The migration from ZooKeeper because of which orch was refusing ZooKeeper clients when the
-    /// snapshot was saved. Null if there was no such migration.
+    /// A migration from ZooKeeper can make orch refuse ZooKeeper clients. This is the migration
+    /// that was doing so when the snapshot was saved. Null if there was none.
     pub migration: Option<SavedMigration>,
 }
 
@@ -71,8 +71,8 @@ pub struct RestorePlan {
     pub warnings: Vec<String>,
     /// The number of existing topics (message queues) that the restore would leave unchanged.
     pub topics_kept: u64,
-    /// The work that would be paused after the restore because it affects outside systems, such as
-    /// notifications and backups.
+    /// The work that would be paused after the restore, such as notifications and backups. Such
+    /// work is paused because it affects systems outside the cluster.
     #[serde(default, skip_serializing_if = "RestorePauseStatus::is_empty")]
     pub paused: RestorePauseStatus,
 }

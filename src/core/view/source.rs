@@ -17,9 +17,9 @@ use crate::open_enum::open_enum;
 pub struct PutSource {
     /// The URL of the repository: HTTPS, HTTP or SSH, without a password.
     pub git: String,
-    /// The Git reference to follow: a branch, a tag or a full ref name. The default is HEAD. If
-    /// this source applies only commits that another source has deployed first (the setting
-    /// `after`), the default is that other source's reference.
+    /// The Git reference to follow: a branch, a tag or a full ref name. The default is HEAD.
+    /// However, the setting `after` can name another source that must deploy each commit first. The
+    /// default is then the reference of that other source.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub r#ref: Option<String>,
     /// The directory in the repository that has the files to apply [default: the whole repository].
@@ -28,8 +28,8 @@ pub struct PutSource {
     /// How often orch checks the repository for new commits [default: 1m].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub every: Option<String>,
-    /// Whether to stop the jobs that are no longer in the repository, and to remove the variables,
-    /// policies and alert rules that are no longer in it.
+    /// Whether a sync cleans up objects that the repository no longer defines. If true, such jobs
+    /// are stopped, and such variables, policies and alert rules are removed.
     #[serde(default)]
     pub prune: bool,
     /// Whether to sync only on request.
@@ -46,12 +46,13 @@ pub struct PutSource {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signed_by: Option<String>,
     /// Another source, such as that of a staging project, as `NAME` or `PROJECT/NAME`. If set, this
-    /// source applies only commits that the other source has deployed and that were healthy there.
+    /// source applies a commit only after the other source has deployed that commit, and the result
+    /// was healthy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
-    /// A source can wait for another source, such as that of a staging project, to deploy each
-    /// commit first (the setting `after`). This is how long the commit must have been healthy there
-    /// before this source applies it [default: 0s].
+    /// The setting `after` can name another source that must deploy each commit first, for example
+    /// to a staging project. This is how long the commit must have been healthy in that other
+    /// source before this source applies the commit [default: 0s].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub soak: Option<String>,
     /// The name of a secret that contains a URL. The result of each sync is posted to that URL as
@@ -62,8 +63,9 @@ pub struct PutSource {
     /// implied if the repository's URL has such an address.
     #[serde(default)]
     pub local: bool,
-    /// How long a sync waits for running batch jobs and workflow runs to end, if it has to replace
-    /// or remove their jobs. After this time, the sync stops them [default: 1h].
+    /// How long a sync waits for running work to end. A sync waits before it replaces or removes a
+    /// running batch job, and before it removes a workflow with active runs. After this time, the
+    /// sync stops the batch job or cancels the runs [default: 1h].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grace: Option<String>,
     /// Whether each directory with a Compose file is a separate application. The application's name
@@ -71,8 +73,8 @@ pub struct PutSource {
     /// one application.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub separate: bool,
-    /// The settings of previews. A preview deploys a branch whose name matches a pattern into a
-    /// temporary project of its own.
+    /// The settings of previews. A preview is a deployment of one branch in a separate, temporary
+    /// project. A name pattern selects the branches that get a preview.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previews: Option<PreviewSettings>,
 }
@@ -82,13 +84,13 @@ pub struct PutSource {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SyncSource {
-    /// A commit ID, or its first characters. If given, the commit is applied only if its ID begins
-    /// with this text.
+    /// The expected commit, as a full or abbreviated ID. If given, the sync applies a commit only
+    /// if the commit's ID begins with this text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<String>,
-    /// Whether to stop the jobs and remove the other objects that are no longer in the repository.
-    /// This also confirms a large removal, of over a third of the source's jobs or objects, which
-    /// otherwise waits.
+    /// Whether to clean up objects that the repository no longer defines. Jobs are stopped, and
+    /// other objects are removed. Removing over a third of the source's jobs or objects needs a
+    /// confirmation. Setting this field gives that confirmation too.
     #[serde(default)]
     pub prune: bool,
     /// Whether to apply the commit even if jobs then get new, empty volumes in place of volumes
@@ -104,7 +106,7 @@ pub struct SyncSource {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SuspendSource {
-    /// The suspension's duration [default: until it is resumed].
+    /// The suspension's duration [default: until the source is resumed].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub r#for: Option<String>,
 }
@@ -114,13 +116,13 @@ pub struct SuspendSource {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RollbackSource {
-    /// The ID, or its first characters, of the earlier applied commit to return to [default: the
-    /// last earlier commit that was healthy].
+    /// The commit to return to, as a full or abbreviated ID. The source must have applied this
+    /// commit before [default: the last earlier commit that was healthy].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<String>,
-    /// Whether to stop the jobs and remove the other objects that the earlier commit does not
-    /// define. This also confirms a large removal, of over a third of the source's jobs or objects,
-    /// which otherwise waits.
+    /// Whether to clean up objects that the earlier commit does not define. Jobs are stopped, and
+    /// other objects are removed. Removing over a third of the source's jobs or objects needs a
+    /// confirmation. Setting this field gives that confirmation too.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub prune: bool,
     /// Whether to apply the commit even if jobs then get new, empty volumes in place of volumes
@@ -186,15 +188,15 @@ pub struct SourceRow {
     pub last_sync: u64,
     /// Whether a requested sync or rollback has yet to end.
     pub requested: bool,
-    /// Why the last request for a sync or rollback has ended without a sync.
+    /// Why the last request for a sync or rollback was not carried out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub declined: Option<String>,
     /// Whether batch jobs or workflow runs of the last applied commit are in progress. A workflow
     /// run that only waits at a step such as an approval does not count.
     #[serde(default)]
     pub working: bool,
-    /// Why a batch job of the last applied commit, or a workflow run that this commit started, has
-    /// failed.
+    /// The reason for the failure of a batch job or workflow run. Only batch jobs and workflow runs
+    /// of the last applied commit count.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub work_error: Option<String>,
 }
@@ -202,12 +204,13 @@ pub struct SourceRow {
 open_enum! {
     /// The state of a source or of a preview, in a response. A source is a Git repository from
     /// which orch deploys. A preview is a temporary deployment of one branch. `out_of_sync`: the
-    /// source waits for a sync request, or for another source, such as that of staging, to deploy a
-    /// commit first. `drifted`: something was changed by hand. `held`: the source was rolled back.
-    /// `blocked`: removing what has left the repository needs a confirmation. `unreachable`: the
-    /// Git server fails, or lacks the ref. Three states are for a branch that has no preview at
-    /// present. `waiting`: the preview is yet to be created. `refused`: it could not be created.
-    /// `ended`: it has expired or was deleted.
+    /// source waits for a request to deploy, or waits until another source has deployed a commit
+    /// first. `drifted`: something was changed by hand. `reverted`: a job's deployment was undone.
+    /// `held`: the source stays at an older commit after a rollback. `blocked`: a confirmation is
+    /// needed to remove objects that the repository no longer defines. `unreachable`: the Git
+    /// server fails, or lacks the ref. Three states are for a branch that has no preview at
+    /// present. `waiting`: the preview is yet to be created. `refused`: the preview could not be
+    /// created. `ended`: the preview has expired or was deleted.
     SourceRowState {
         Pending = "pending",
         Syncing = "syncing",
@@ -244,7 +247,8 @@ pub struct SourceStatus {
     /// since then. Absent if the source was suspended because of that loss.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub put_by_warning: Option<String>,
-    /// The access roles that the source has, such as `developer`. They decide what it may deploy.
+    /// The access roles that the source has, such as `developer`. These roles decide what the
+    /// source may deploy.
     pub roles: Vec<String>,
     /// Whether a webhook secret is set up for the source. With a webhook, the Git server tells orch
     /// about a push, so that orch need not wait for its next poll.
@@ -271,13 +275,13 @@ pub struct SourceStatus {
     /// The source's previews. A preview deploys one branch into a temporary project of its own.
     /// Each branch that matches the source's pattern for previews is listed.
     pub previews: Vec<PreviewRow>,
-    /// A source can deploy each branch that matches a pattern into a temporary project, called a
-    /// preview. This is the reason why orch's list of the matching branches is outdated or
-    /// incomplete.
+    /// A preview is a temporary deployment of one branch. The source makes previews of the branches
+    /// whose names match a pattern. This is the reason why orch's list of the matching branches is
+    /// outdated or incomplete.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previews_error: Option<String>,
-    /// The source that created this one, as `PROJECT/NAME`. Present only if this source deploys a
-    /// preview, which is a temporary deployment of one branch in a project of its own.
+    /// The source that created this one, as `PROJECT/NAME`. Present only if this source was created
+    /// for a preview. A preview is a deployment of one branch in a separate, temporary project.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub preview_of: Option<String>,
 }
@@ -326,15 +330,16 @@ impl From<&ItemKey> for SourceItemKind {
 }
 
 open_enum! {
-    /// Whether an object in the cluster matches its definition in the Git repository from which
-    /// orch deploys it. `drifted`: the object was changed by hand. `reverted`: its deployment was
-    /// reverted. `orphaned`: the object is no longer in the repository.
+    /// The state of an object, such as a job, that orch deploys from a Git repository. `synced`:
+    /// the object matches its definition in the repository. `drifted`: the object was changed by
+    /// hand. `reverted`: the job's deployment was undone. `orphaned`: the object is no longer in
+    /// the repository.
     SourceItemState {
         Synced = "synced",
-        /// It was changed outside of the source.
+        /// The object was changed by hand, instead of through the repository.
         Drifted = "drifted",
         Reverted = "reverted",
-        /// It is no longer in the repository.
+        /// The repository no longer defines the object, but the object is still in the cluster.
         Orphaned = "orphaned",
     }
 }
@@ -351,7 +356,7 @@ pub struct SourceProblem {
     pub column: u32,
     /// The problem in words.
     pub message: String,
-    /// The problem as one line of text: its position in the file, followed by the explanation.
+    /// The problem as one line of text: the position in the file, followed by the explanation.
     pub text: String,
 }
 
@@ -369,8 +374,8 @@ pub struct SyncRow {
     /// The caller that has asked for the sync.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
-    /// The sync's state. `blocked` means that the commit is applied, but removing what has left the
-    /// repository needs a confirmation.
+    /// The sync's state. `blocked` means that the commit is applied, but a confirmation is needed
+    /// to remove objects that the repository no longer defines.
     pub state: SyncRowState,
     /// The time of the last change of the sync's state.
     pub at: Time,
@@ -387,12 +392,13 @@ pub struct SyncRow {
 
 open_enum! {
     /// The state of a sync, in a response. A sync is one attempt to deploy a commit of a Git
-    /// repository. `blocked` means that the commit is applied, but removing what has left the
-    /// repository needs a confirmation.
+    /// repository. `blocked` means that the commit is applied, but a confirmation is needed to
+    /// remove objects that the repository no longer defines.
     SyncRowState {
         Running = "running",
         Applied = "applied",
-        /// It is applied without pruning.
+        /// The commit is applied, but a confirmation is needed to remove objects that the
+        /// repository no longer defines.
         Blocked = "blocked",
         Failed = "failed",
         Superseded = "superseded",

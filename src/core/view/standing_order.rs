@@ -12,15 +12,16 @@ pub struct StandingOrderRow {
     pub order: String,
     /// The project of the standing order; null if the order belongs to the whole cluster.
     pub project: Option<String>,
-    /// The caller that wrote the setting; null if it was written before orch 0.5.0, or without a
-    /// token.
+    /// The caller that wrote the setting; null if the setting was written before orch 0.5.0, or was
+    /// written without a token.
     pub author: Option<String>,
     /// The access that the author has lost since writing the setting, in words; null if there is no
     /// such loss.
     pub loss: Option<String>,
     /// Whether the order is suspended because its author has lost access.
     pub suspended: bool,
-    /// A command with which to take the order over: the caller that runs it becomes the new author.
+    /// The command line for taking over the standing order. Whoever runs this command becomes the
+    /// order's new author.
     pub takeover: String,
 }
 

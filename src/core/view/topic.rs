@@ -8,9 +8,9 @@ use utoipa::{IntoParams, ToSchema};
 use super::time::Time;
 
 /// A response that describes a topic. A topic is a message queue. A topic belongs to one project,
-/// which can grant access to other projects. In this response, such a project sees only its own
-/// rights and subscriptions. A subscription is a named reader of the topic, through which consumers
-/// get and acknowledge messages.
+/// which can grant access to other projects. Each of those other projects sees only its own rights
+/// and subscriptions in this response. A subscription is a named reader of the topic, through which
+/// consumers get and acknowledge messages.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct TopicRow {
     /// The owning project.
@@ -26,18 +26,19 @@ pub struct TopicRow {
     pub bytes: u64,
     /// The configured limit for the size of the stored messages, in bytes.
     pub size: u64,
-    /// The size at which the topic starts to refuse messages, if a quota or a cluster-wide limit
-    /// makes that lower than the topic's own size limit. Shown only to the project that owns the
-    /// topic.
+    /// The size at which the topic starts to refuse messages. Present only if a quota or a
+    /// cluster-wide limit is stricter than the topic's own size limit. Shown only to the project
+    /// that owns the topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<TopicBound>,
     /// The age at which messages expire; none: never.
     pub keep: Option<String>,
     /// The behaviour of a full topic: `reject` or `drop-oldest`.
     pub on_full: String,
-    /// When messages are removed. `limits`: only by age and size. `work-queue`: also once all
-    /// subscriptions have acknowledged them. `interest`: like `work-queue`, and messages that match
-    /// no subscription are not stored.
+    /// When messages are removed. `limits`: a message is removed only because of the topic's age or
+    /// size limit. `work-queue`: a message is also removed once all subscriptions have acknowledged
+    /// it. `interest`: like `work-queue`, but a message is not even stored if it matches no
+    /// subscription.
     pub retention: String,
     /// The sequence number that the topic gave to its most recently stored message.
     pub last_seq: u64,
@@ -83,9 +84,9 @@ pub struct MessageLimitRow {
     pub size: u64,
     /// The bytes that all projects use.
     pub used: u64,
-    /// The total usage in bytes from which the cluster counts as nearly full. From then on, a
-    /// project can add messages only while it uses less than a per-project allowance (the field
-    /// `share`).
+    /// The threshold, in bytes of stored messages, at which the cluster counts as nearly full.
+    /// While the cluster is nearly full, a project can add messages only if the project uses less
+    /// than its allowance (the field `share`).
     pub nearly_full: u64,
     /// The bytes of messages that each project may store even when the cluster-wide limit is nearly
     /// reached.
@@ -97,13 +98,14 @@ pub struct MessageLimitRow {
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct MessageLimitSettings {
-    /// The new limit, for example `2Gi`. A lower one removes no message.
+    /// The new limit, for example `2Gi`. Lowering the limit does not remove stored messages.
     pub size: String,
 }
 
-/// A response that describes a subscription of a topic. A topic is a message queue. The
-/// subscription gets each message at least once, and its consumers share the work. A message that
-/// can't be processed is set aside as a dead letter.
+/// A response that describes a subscription of a topic. A topic is a message queue. A subscription
+/// is a named reader of the topic, and gets each message at least once. Consumers are the clients
+/// that share the work of processing the subscription's messages. A message that can't be processed
+/// is set aside as a dead letter.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct SubscriptionRow {
     /// The project that owns the subscription and consumes its messages.
@@ -112,16 +114,16 @@ pub struct SubscriptionRow {
     pub name: String,
     /// Each message is published to an address, called its subject, as in NATS. The subscription
     /// gets the messages whose subject matches one of these patterns, for example `orders.>`. Empty
-    /// if it gets all messages.
+    /// if the subscription gets all messages.
     pub filters: Vec<String>,
     /// The time that a consumer has to acknowledge a delivery.
     pub ack_wait: String,
     /// How many times a message is delivered before it is set aside as a dead letter; null if there
     /// is no limit.
     pub max_deliver: Option<u32>,
-    /// The number of messages that are not acknowledged yet, without dead letters.
+    /// The number of messages that are not acknowledged yet. Dead letters are not counted.
     pub backlog: u64,
-    /// The number of messages that were delivered to a consumer, and await its acknowledgement.
+    /// The number of messages that were delivered to a consumer, but are not acknowledged yet.
     pub in_flight: u64,
     /// The number of unacknowledged messages whose delivery is postponed, because a publisher or a
     /// consumer has asked for a delay.
@@ -135,8 +137,9 @@ pub struct SubscriptionRow {
     pub oldest_seconds: u64,
 }
 
-/// A request to create a topic or change its settings. A topic is a message queue. An absent
-/// setting gets its default; with `PATCH`, it stays as it is.
+/// A request to create a topic or change its settings. A topic is a message queue. An omitted
+/// setting gets its default, except in a `PATCH` request, where an omitted setting keeps its
+/// current value.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct TopicSettings {
@@ -146,9 +149,10 @@ pub struct TopicSettings {
     pub size: Option<String>,
     /// The behaviour of a full topic: `reject` or `drop-oldest` [default: reject].
     pub on_full: Option<String>,
-    /// When messages are removed. `limits`: only by age and size. `work-queue`: also once all
-    /// subscriptions have acknowledged them. `interest`: like `work-queue`, and messages that match
-    /// no subscription are not stored [default: limits].
+    /// When messages are removed. `limits`: a message is removed only because of the topic's age or
+    /// size limit. `work-queue`: a message is also removed once all subscriptions have acknowledged
+    /// it. `interest`: like `work-queue`, but a message is not even stored if it matches no
+    /// subscription [default: limits].
     pub retention: Option<String>,
 }
 
@@ -164,7 +168,8 @@ pub struct TopicGrant {
 }
 
 /// A request to create a subscription of a topic or change its settings. A topic is a message
-/// queue. Consumers get its messages through a subscription. An absent setting stays as it is.
+/// queue. Consumers get the topic's messages through a subscription. An absent setting stays as it
+/// is.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SubscriptionSettings {
@@ -196,7 +201,8 @@ pub struct NewMessage {
     pub subject: Option<String>,
     /// The ordering key: messages with the same key are delivered one at a time, in order.
     pub key: Option<String>,
-    /// The ID for deduplication: a further message with this ID is dropped.
+    /// An ID for deduplication. The message is dropped if another message with the same ID was
+    /// published recently.
     pub id: Option<String>,
     /// The values of each header.
     pub headers: BTreeMap<String, Vec<String>>,
@@ -208,7 +214,7 @@ pub struct NewMessage {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PublishRequest {
-    /// The messages, in order; each is stored or refused by itself.
+    /// The messages, in order; each is stored or refused independently of the others.
     pub messages: Vec<NewMessage>,
 }
 
@@ -224,8 +230,8 @@ pub struct PublishRow {
 }
 
 /// A message of a topic, in a response. A topic is a message queue. Handing the message to a
-/// consumer is called a delivery. If no consumer processes the message, its subscription sets it
-/// aside as a dead letter.
+/// consumer is called a delivery. If no consumer processes the message, the message is set aside,
+/// and is then called a dead letter.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct MessageRow {
     /// The message's sequence number.
@@ -259,8 +265,8 @@ pub struct MessageRow {
     /// The number of times that the message was delivered; only for a delivery or dead letter.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deliveries: Option<u32>,
-    /// Why the message became a dead letter: `timeout` (its last delivery was not acknowledged in
-    /// time), `nack` (the consumer rejected its last delivery) or `term` (the consumer asked for no
+    /// Why the message became a dead letter: `timeout` (the last delivery was not acknowledged in
+    /// time), `nack` (the consumer rejected the last delivery) or `term` (the consumer asked for no
     /// further deliveries).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<String>,
@@ -298,17 +304,18 @@ pub struct DeliveryAnswer {
     /// The identifier of the delivery. The consumer got it with the message, in the field
     /// `receipt`.
     pub receipt: String,
-    /// What to do with the message. `ack`: it was processed. `nack`: processing failed, so deliver
-    /// it again. `extend`: allow more time to acknowledge it. `term`: set it aside as unprocessable
-    /// (a dead letter) now, without further deliveries. `release`: return it without counting this
-    /// delivery.
+    /// What to do with the message. `ack`: mark the message as processed. `nack`: processing
+    /// failed, so deliver the message again. `extend`: allow more time for the acknowledgement.
+    /// `term`: set the message aside as unprocessable (a dead letter) now, without further
+    /// deliveries. `release`: give the message back, without counting this delivery as an attempt.
     pub action: String,
     /// A duration. If the consumer rejects the message (the action `nack`), this is the time until
-    /// it is delivered again. If the consumer asks for more time (`extend`), this is how long it
-    /// has from now to acknowledge the message.
+    /// the message is delivered again. If the consumer asks for more time (`extend`), this is how
+    /// long the consumer has from now to acknowledge the message.
     pub delay: Option<String>,
-    /// An explanation that is stored with the message if it is set aside as unprocessable (a dead
-    /// letter). Only for the actions that reject a message, `nack` and `term`.
+    /// The consumer's reason for rejecting the message. If the message is set aside as
+    /// unprocessable (a dead letter), the reason is stored too. Only for the actions that reject a
+    /// message, `nack` and `term`.
     pub reason: Option<String>,
 }
 
@@ -322,12 +329,14 @@ pub struct SettleRequest {
     pub answers: Vec<DeliveryAnswer>,
 }
 
-/// A request to deliver the dead letters of a subscription to a topic again. A topic is a message
-/// queue. A dead letter is a message that was set aside because no consumer processed it.
+/// A request to deliver a subscription's dead letters again. A subscription is a named reader of a
+/// topic, and a topic is a message queue. A dead letter is a message that was set aside because no
+/// consumer processed it.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RedriveRequest {
-    /// The sequence number of the only dead letter to deliver again [default: all].
+    /// The sequence number of a dead letter. If given, only that dead letter is delivered again
+    /// [default: all].
     pub seq: Option<u64>,
 }
 
@@ -347,21 +356,21 @@ pub struct TopicSocketRequest {
     pub id: u64,
     /// Messages to publish.
     pub publish: Option<PublishRequest>,
-    /// A request for the next messages that are waiting for the client in its subscription to the
-    /// topic.
+    /// A request to get the next messages from the client's subscription.
     pub pull: Option<PullMessages>,
     /// Acknowledgements or rejections of messages that were delivered to the client.
     pub settle: Option<SettleRequest>,
 }
 
 /// Parameters that select the subscription in a request about a topic. A topic is a message queue.
-/// Consumers get its messages through a subscription.
+/// Consumers get the topic's messages through a subscription.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct SubscriptionQuery {
-    /// The project on whose behalf the request is made. The default is the topic's project if the
-    /// token has the permission there, and otherwise the token's own project.
+    /// The project on whose behalf the request is made. The default is the topic's project, if the
+    /// caller's token permits the request in that project. Otherwise the default is the token's own
+    /// project.
     pub project: Option<String>,
     /// The subscription's name, within the project on whose behalf the request is made.
     pub subscription: Option<String>,
@@ -373,8 +382,9 @@ pub struct SubscriptionQuery {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ReadMessages {
-    /// The project on whose behalf the request is made. The default is the topic's project if the
-    /// token has the permission there, and otherwise the token's own project.
+    /// The project on whose behalf the request is made. The default is the topic's project, if the
+    /// caller's token permits the request in that project. Otherwise the default is the token's own
+    /// project.
     pub project: Option<String>,
     /// The sequence number of the first message to read [default: the oldest].
     pub from: Option<u64>,
@@ -385,14 +395,16 @@ pub struct ReadMessages {
     pub wait: Option<String>,
 }
 
-/// Parameters of a request to read the dead letters of a subscription to a topic. A topic is a
-/// message queue. A dead letter is a message that was set aside because no consumer processed it.
+/// Parameters of a request to read a subscription's dead letters. A subscription is a named reader
+/// of a topic, and a topic is a message queue. A dead letter is a message that was set aside
+/// because no consumer processed it.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ReadDeadLetters {
-    /// The project on whose behalf the request is made. The default is the topic's project if the
-    /// token has the permission there, and otherwise the token's own project.
+    /// The project on whose behalf the request is made. The default is the topic's project, if the
+    /// caller's token permits the request in that project. Otherwise the default is the token's own
+    /// project.
     pub project: Option<String>,
     /// The subscription's name, within the project on whose behalf the request is made.
     pub subscription: Option<String>,

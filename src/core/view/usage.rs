@@ -51,7 +51,7 @@ pub struct ServiceUse {
     pub requests: f64,
     /// Responses with a status of 500 or above, per second.
     pub errors: f64,
-    /// Retries on another replica, per second.
+    /// The number of times per second that proxies retried on another replica of the service.
     pub retries: f64,
     /// Requests and TCP connections in flight.
     pub active: u64,
@@ -92,8 +92,7 @@ pub struct NodeUse {
     /// The time when the node's agent last sent a heartbeat; absent if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_heard: Option<Time>,
-    /// The node's usage over time. Present only if the request asks for it with the parameter
-    /// `since`.
+    /// The node's usage over time. Present only if the request has the parameter `since`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<UsageHistory>,
 }
@@ -127,8 +126,7 @@ pub struct AllocationUse {
     /// Reserved memory in bytes.
     #[serde(default)]
     pub memory_reserved: u64,
-    /// The replica's usage over time. Present only if the request asks for it with the parameter
-    /// `since`.
+    /// The replica's usage over time. Present only if the request has the parameter `since`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<UsageHistory>,
 }

@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// A part of the response to a change of a secret or variable. It lists the deployments that bring
-/// the new value to the jobs that use it.
+/// A part of the response to a change of a secret or variable. Deployments bring the new value to
+/// the jobs that use the secret or variable. This part lists those deployments.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ValueDeployments {
     /// One deployment for each affected job that the caller may read.
@@ -30,11 +30,12 @@ pub struct ValueDeployment {
     pub job: String,
     /// The version of the job that is deployed.
     pub version: u64,
-    /// Whether this request started the deployment. If false, an earlier change of a secret or
-    /// variable started it, and that deployment is still in progress or has failed.
+    /// Whether this request started the deployment. If false, the deployment was started by an
+    /// earlier change of a secret or variable, and is still in progress or has failed.
     pub restarted: bool,
-    /// Whether the job's new version can't start until another job, on which it depends, is fixed.
-    /// The running replicas are not restarted meanwhile.
+    /// Whether the deployment is blocked by another job that this job depends on. The new version
+    /// can't start until that other job is fixed. Meanwhile, this job's running replicas are not
+    /// restarted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub blocked: bool,
 }

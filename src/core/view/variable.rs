@@ -31,8 +31,8 @@ pub struct VariableRow {
     /// Whether the variable's value is JSON.
     #[serde(default)]
     pub json: bool,
-    /// Whether the variable is locked, so that the projects or jobs that inherit it can't override
-    /// it.
+    /// Whether the variable is locked. Projects inherit the cluster's variables, and jobs inherit
+    /// their project's variables. They can't override a locked variable.
     #[serde(default)]
     pub locked: bool,
 }
@@ -68,8 +68,8 @@ pub struct Revision {
     pub value: Option<String>,
     /// Whether the value is JSON.
     pub json: bool,
-    /// Whether the variable is locked, so that the projects or jobs that inherit it can't override
-    /// it.
+    /// Whether the variable is locked. Projects inherit the cluster's variables, and jobs inherit
+    /// their project's variables. They can't override a locked variable.
     pub locked: bool,
     /// The deployments that bring the value to jobs. Only in the response to rolling the variable
     /// back to an earlier value, and absent if there are none.
@@ -84,12 +84,12 @@ pub struct Revision {
 pub struct Explanation {
     /// The key.
     pub path: String,
-    /// The key's value; `null` if a layer has removed it.
+    /// The key's value; `null` if a layer has removed the key.
     #[schema(value_type = Object)]
     pub value: Value,
     /// The most specific layer that contributes to the value: `cluster`, `project` or `job`.
     pub layer: String,
-    /// The variables that define the key, the cluster's first.
+    /// The variables that define the key. The cluster's variables are listed first.
     pub sources: Vec<Source>,
 }
 
@@ -110,10 +110,11 @@ pub struct Source {
     /// The variable's value for the key.
     #[schema(value_type = Object)]
     pub value: Value,
-    /// Whether the variable is locked, so that the projects or jobs that inherit it can't override
-    /// it.
+    /// Whether the variable is locked. Projects inherit the cluster's variables, and jobs inherit
+    /// their project's variables. They can't override a locked variable.
     pub locked: bool,
-    /// The variable's effect on the key's final value: `used`, `partly used`, `overridden` by a
-    /// more specific layer, or `ignored` because a layer that it inherits from has locked the key.
+    /// The variable's effect on the key's final value: `used`, `partly used`, `overridden` or
+    /// `ignored`. `overridden`: a more specific layer sets the key. `ignored`: a more general layer
+    /// has locked the key.
     pub effect: String,
 }

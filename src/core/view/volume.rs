@@ -8,8 +8,8 @@ use crate::model::volume_move::InactiveStatus;
 use crate::open_enum::open_enum;
 use crate::time::Time;
 
-/// A volume on one node, in a response that lists volumes. An anonymous volume is one that a
-/// container gets without a name, as for a `VOLUME` of its image.
+/// A volume on one node, in a response that lists volumes. An anonymous volume is a volume that has
+/// no name in the job. For example, a `VOLUME` instruction in a container image creates one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VolumeRow {
     /// The volume's name in the container engine, such as Docker.
@@ -22,13 +22,15 @@ pub struct VolumeRow {
     pub size: Option<u64>,
     /// The jobs that use the volume on this node, including stopped jobs.
     pub used_by: Vec<String>,
-    /// Whether a container mounts the volume, or a job that is not stopped needs it now.
+    /// Whether the volume is in use. True if a container mounts the volume. Also true if a job
+    /// needs the volume now, unless that job is stopped.
     pub in_use: bool,
-    /// Whether a scheduled job or workflow that is not stopped mounts the volume in its runs.
+    /// Whether the runs of a scheduled job or of a workflow mount the volume. Stopped jobs and
+    /// stopped workflows do not count.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub used_by_runs: bool,
-    /// A warning if removing the volume would take data from a job that is not running now, but
-    /// would use the volume later.
+    /// A warning that removing the volume would delete a job's data. That job is not running now,
+    /// but would use the volume later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub removal_warning: Option<String>,
     /// For an anonymous volume, the number of the replica that it belongs to.
@@ -51,14 +53,14 @@ pub struct VolumeRow {
 /// volume's data on one node. Copies are not replicated or kept in sync.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CopyRecord {
-    /// The copy's state. It is `new` before its first use, and `unreachable` while its node is not
-    /// connected. With `missing`, `replaced` and `node_removed`, the data is gone, and its jobs
-    /// wait for an operator. Three states come from moving the volume to another node, and no job
-    /// gets such a copy: `incomplete` (still being written), `outdated` (left on the old node) and
-    /// `discarded` (about to be removed).
+    /// The copy's state. `new`: no task has used the copy yet. `unreachable`: the copy's node is
+    /// not connected. With `missing`, `replaced` and `node_removed`, the data is gone, and the jobs
+    /// that need the data wait for an operator. Three states come from moving the volume to another
+    /// node, and jobs never use a copy in these states: `incomplete` (still being written),
+    /// `outdated` (left on the old node) and `discarded` (about to be removed).
     pub status: VolumeCopyState,
-    /// Whether the data is disposable, like a cache, so that no job has to run on the copy's node
-    /// or wait for it.
+    /// Whether the data is disposable, like a cache. If so, a job may start on another node without
+    /// the data, instead of waiting for this copy's node.
     pub disposable: bool,
     /// Whether the volume has no other copy.
     pub only_copy: bool,
@@ -82,9 +84,9 @@ pub struct CopyRecord {
     /// later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<CopyOriginRow>,
-    /// Whether this copy has reappeared after its jobs had continued without it. That can happen
-    /// when a lost host returns. An operator then has to choose which copy the jobs use, or remove
-    /// this one.
+    /// Whether this copy was lost, and has reappeared after the volume's jobs had continued without
+    /// the lost data. That can happen when a lost host returns. An operator then has to choose
+    /// which copy the jobs use, or remove this one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub returned: bool,
     /// The volume's most recent former copies, newest first. A former copy was moved away or lost.
@@ -145,61 +147,64 @@ open_enum! {
     /// `found`: the node reported the copy, and nothing else is known. `returned`: the copy was
     /// lost, and a node has reported it again.
     VolumeCopyOrigin {
-        /// It was created empty for a replica.
+        /// The copy was created empty for a replica.
         Created = "created",
-        /// It was moved from another node.
+        /// The copy was moved from another node.
         Moved = "moved",
-        /// It was restored from a file.
+        /// The copy was restored from a file.
         File = "file",
-        /// It was restored from a backup.
+        /// The copy was restored from a backup.
         Backup = "backup",
-        /// Its node has listed it, and nothing else is known.
+        /// The node reported that it has the copy. Nothing else is known about the copy's origin.
         Found = "found",
-        /// It was lost, and a node has listed it again.
+        /// The copy was lost. Later, a node reported that it has the copy.
         Returned = "returned",
     }
 }
 
 open_enum! {
     /// Why a copy of a volume no longer exists. A copy is the volume's data on one node. `moved`:
-    /// the data went to another node. Otherwise the copy was lost, and then `replaced` by another
-    /// copy, `reset` by an operator so that its jobs start without the data, or `removed` from the
-    /// cluster's records.
+    /// the data went to another node. In the other cases, the copy was lost. `replaced`: another
+    /// copy took the place of the lost one. `reset`: an operator let the volume's jobs start
+    /// without the lost data. `removed`: the lost copy was removed from the cluster's records.
     FormerCopyState {
-        /// Its data was moved to another node.
+        /// The copy's data was moved to another node.
         Moved = "moved",
-        /// It was lost, and another copy has taken its place.
+        /// The copy was lost. Another copy of the volume has taken the place of the lost one.
         Replaced = "replaced",
-        /// It was lost, and was reset.
+        /// The copy was lost. An operator then reset the volume, which lets the volume's jobs start
+        /// without the lost data.
         Reset = "reset",
-        /// It was lost, and its record was removed.
+        /// The copy was lost, and was then removed from the cluster's records.
         Removed = "removed",
     }
 }
 
 open_enum! {
     /// The state of a copy of a volume. A copy is the volume's data on one node. `new`: no task has
-    /// used the copy yet. `unreachable`: its node is not connected. `missing`: the node no longer
-    /// has the copy. `replaced`: the node has a different volume of the same name. `incomplete`: a
-    /// move to this node has not transferred all data. `outdated`: the volume has moved to another
-    /// node, and this copy was left behind. `discarded`: the copy is about to be removed.
+    /// used the copy yet. `unreachable`: the copy's node is not connected. `missing`: the node no
+    /// longer has the copy. `replaced`: the node has a different volume of the same name.
+    /// `incomplete`: a move to this node has not transferred all data. `outdated`: the volume has
+    /// moved to another node, and this copy was left behind. `discarded`: the copy is about to be
+    /// removed.
     VolumeCopyState {
-        /// No task has used it yet.
+        /// The copy is new: no task has used the copy yet.
         New = "new",
         Present = "present",
-        /// Its node is not connected.
+        /// The node that has the copy is not connected to the cluster.
         Unreachable = "unreachable",
-        /// Its node no longer has it.
+        /// The node that had the copy no longer has the data.
         Missing = "missing",
-        /// Its node has another volume of the same name.
+        /// The copy is gone. The node now has a different volume of the same name.
         Replaced = "replaced",
-        /// Its node was removed from the cluster.
+        /// The node that had the copy was removed from the cluster.
         NodeRemoved = "node_removed",
-        /// A move has not copied all data to it.
+        /// The copy is the target of a move from another node, and has not received all of the
+        /// data.
         Incomplete = "incomplete",
-        /// A move has switched to another copy.
+        /// The volume has moved to another node, and this copy was left behind on the old node.
         Outdated = "outdated",
-        /// It is about to be removed.
+        /// The copy is about to be removed.
         Discarded = "discarded",
     }
 }
@@ -251,8 +256,8 @@ pub struct JobVolume {
     /// The time of the copy's last backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_backup_at: Option<Time>,
-    /// The node from which the volume was moved, and which still has the old copy. Present only
-    /// while the job fails to come up after that move.
+    /// The volume's previous node, which still has the old copy. Present only if the volume was
+    /// moved from that node, and the job has not become ready since.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moved_from: Option<String>,
     /// The ID of the background operation that is recovering this copy's missing data.
@@ -260,22 +265,22 @@ pub struct JobVolume {
     pub recovery: Option<u64>,
 }
 
-/// The response to a request to reset a volume. Jobs wait if their volume's data is lost. A reset
-/// lets them start without that data.
+/// The response to a request to reset a volume. If a volume's data is lost, the jobs that use the
+/// volume wait. A reset lets those jobs start without the lost data.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VolumeReset {
     /// The volume's name in the container engine, such as Docker.
     pub name: String,
     /// The nodes on which the volume's data was lost. The jobs no longer wait for that data.
     pub nodes: Vec<String>,
-    /// A warning if the volume's jobs may now get other existing data of the volume, instead of an
-    /// empty volume.
+    /// A warning that the jobs may not start with an empty volume. Present if other data of this
+    /// volume still exists, which the jobs may get instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
 
-/// Parameters of a request to reset a volume. Jobs wait if their volume's data is lost. A reset
-/// lets them start without that data.
+/// Parameters of a request to reset a volume. If a volume's data is lost, the jobs that use the
+/// volume wait. A reset lets those jobs start without the lost data.
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ResetVolume {
@@ -293,7 +298,8 @@ pub struct UnansweredNode {
     pub node: String,
     /// The reason why the node did not answer.
     pub reason: String,
-    /// Whether jobs are known to have volumes on this node that match the request.
+    /// Whether this node is known to hold volumes that belong to jobs and match the request's
+    /// filters.
     pub has_data: bool,
 }
 
@@ -320,7 +326,8 @@ pub struct VolumeRestored {
     pub node: String,
     /// Whether the node already had the volume, so that the restore replaced its contents.
     pub replaced: bool,
-    /// A warning if jobs will continue to use the volume of this name on another node.
+    /// A warning that jobs will not use the restored data. Present if the jobs keep using a volume
+    /// of the same name that is on another node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
@@ -395,7 +402,8 @@ pub struct RestoreVolume {
     /// both.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub process: bool,
-    /// Whether to only check that the volume can be restored on the node; needs no body.
+    /// Whether to only check that the volume can be restored on the node. If true, the request
+    /// needs no archive in its body.
     #[serde(default)]
     pub dry_run: bool,
 }

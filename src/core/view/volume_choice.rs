@@ -3,9 +3,9 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// A request to choose which copy of a volume its jobs use. A copy is the volume's data on one
-/// node. There can be several copies, for example after the volume was moved or restored. The jobs
-/// then run on the node of the chosen copy.
+/// A request to choose the copy of a volume that jobs use. A copy is the volume's data on one node.
+/// There can be several copies, for example after the volume was moved or restored. The jobs then
+/// run on the node of the chosen copy.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct UseVolume {
@@ -16,13 +16,15 @@ pub struct UseVolume {
     /// both.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub process: bool,
-    /// Whether the jobs may start on the chosen node even though they leave data behind on another
-    /// node: in anonymous volumes, host directories, or volumes with a volume driver.
+    /// Whether the jobs may start on the chosen node even if some of their other data stays behind
+    /// on another node. This concerns data in anonymous (unnamed) volumes, in host directories, and
+    /// in volumes with a volume driver.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_empty: bool,
-    /// Which data to keep if the chosen node has both an outdated copy of the volume and data that
-    /// was being moved back to it. That happens only if the cluster has lost the record of how that
-    /// move ended. The request is then refused without this field.
+    /// Which data to keep if the chosen node has two sets of data for the volume. That happens if
+    /// the volume was being moved back to this node, and the cluster has lost the record of how the
+    /// move ended. The node then has both its old, outdated data and the moved data. In that case,
+    /// this field is required.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_move: Option<LostMoveEnd>,
     /// Whether to only check the request and return what it would do, without changing anything.
@@ -30,36 +32,37 @@ pub struct UseVolume {
     pub dry_run: bool,
 }
 
-/// Which data to keep, in a request that chooses the data for a volume's jobs. It applies if the
-/// volume was being moved back to an earlier node, and the cluster has lost the outcome of that
-/// move. That node then has both its outdated data and the moved data. `finish` replaces the
-/// outdated data with the moved data. `cancel` keeps the outdated data, and deletes the moved data.
+/// Which data to keep, in a request that chooses the data for a volume's jobs. This choice is
+/// needed if the volume was being moved back to an earlier node, and the cluster has lost the
+/// outcome of that move. That node then has both its outdated data and the moved data. `finish`
+/// replaces the outdated data with the moved data. `cancel` keeps the outdated data, and deletes
+/// the moved data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum LostMoveEnd {
-    /// The data of the move replaces the outdated contents.
+    /// Keeps the data that was moved to the node. The moved data replaces the node's outdated data.
     Finish,
-    /// The outdated contents stay, and the data of the move is deleted.
+    /// Keeps the node's outdated data, and deletes the data that was moved to the node.
     Cancel,
 }
 
-/// The response to a request to choose which copy of a volume its jobs use. A copy is the volume's
+/// The response to a request to choose the copy of a volume that jobs use. A copy is the volume's
 /// data on one node. In a dry run, the response says what would happen.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VolumeChoice {
     /// The node on which the jobs run from now on.
     pub node: String,
-    /// The copies that the jobs use from now on: first that of the requested volume, then those of
-    /// the jobs' other volumes.
+    /// The copies that the jobs use from now on: first the copy of the requested volume, then the
+    /// copies of the jobs' other volumes.
     pub chosen: Vec<ComparedCopy>,
-    /// The copies of the same volumes that were not chosen. They stay on their nodes until they are
-    /// removed.
+    /// The copies that were not chosen. Each stays on its node until someone removes the copy.
     pub left: Vec<ComparedCopy>,
     /// The jobs that start or restart on the chosen copies now.
     pub jobs: Vec<String>,
     /// Whether a copy that was not chosen has, or may have, newer writes than the chosen copy.
     pub leaves_newer_writes: bool,
-    /// Warnings about data that the jobs don't get, and about nodes that may still run them.
+    /// Warnings about the choice. For example, the jobs don't get some data, or a lost node may
+    /// still be running the jobs.
     pub warnings: Vec<String>,
 }
 

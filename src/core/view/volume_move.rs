@@ -6,8 +6,8 @@ use utoipa::{IntoParams, ToSchema};
 use crate::open_enum::open_enum;
 use crate::time::Time;
 
-/// A request to move a volume's data to another node. The jobs that use the volume move too, with
-/// their other volumes and the jobs that must run on the same node.
+/// A request to move a volume's data to another node. The jobs that use the volume move too, and
+/// take their other volumes along. Any job that must share a node with those jobs also moves.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct MoveRequest {
@@ -23,9 +23,9 @@ pub struct MoveRequest {
     /// The bandwidth limit in bytes a second, for example `20Mi` [default: no limit].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bandwidth: Option<String>,
-    /// The new node may still have outdated data of these volumes, left there by an earlier move.
-    /// If true, the move writes directly over that data. That saves the disk space for a second
-    /// copy, but the outdated data is lost if the move fails.
+    /// Whether the move writes directly over outdated data on the new node. An earlier move of the
+    /// same volumes may have left such data there. That saves the disk space for a second copy, but
+    /// the outdated data is lost if the move fails.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub overwrite: bool,
     /// Whether to change nothing, and only check that the move is possible, measure the volumes,
@@ -68,7 +68,7 @@ pub struct MovePlan {
     /// A rough estimate of the milliseconds for which the jobs don't run; only in a dry run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub estimated_pause_ms: Option<u64>,
-    /// Warnings about what stays behind, or delays the move.
+    /// Warnings about data that stays on the old node, and about anything that delays the move.
     pub warnings: Vec<String>,
 }
 
@@ -103,23 +103,25 @@ pub struct VolumeMoveRow {
     /// The new node.
     pub to: String,
     /// The move's state. In `starting` and `done`, the jobs have switched to the new node. A move
-    /// that is `failed` or `cancelled` has not switched them, and one that is `undone` has returned
-    /// them to the old node.
+    /// that is `failed` or `cancelled` has not switched the jobs. In `undone`, the jobs have
+    /// returned to the old node.
     pub status: VolumeMoveState,
     /// The move's progress, or what it waits for, in words.
     pub message: String,
     /// Whether the move can be cancelled.
     pub cancellable: bool,
-    /// Whether the move has ended, and no longer waits for its jobs to be ready.
+    /// Whether the move has ended. False as long as the move waits for the moved jobs to become
+    /// ready.
     pub ended: bool,
-    /// The reason why the move has failed or was interrupted, or which job did not become ready.
+    /// An error message. It says why the move has failed or was interrupted, or names a job that
+    /// did not become ready.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
     /// The number of the current pass, from 1; 0 before the first.
     pub pass: u32,
     /// The total size of the volumes in bytes; 0 before the first pass.
     pub size: u64,
-    /// The progress of the current pass: how many bytes of the volumes it has compared between the
+    /// The progress of the current pass: the number of bytes that have been compared between the
     /// old and the new node.
     pub compared: u64,
     /// Bytes that all passes have sent.
@@ -129,7 +131,8 @@ pub struct VolumeMoveRow {
     pub bandwidth: Option<u64>,
     /// The time when the move began.
     pub started_at: Time,
-    /// Milliseconds from the last stop of the move's jobs until they were ready again.
+    /// How long the moved jobs were down, in milliseconds. The time runs from when the jobs were
+    /// last stopped until they were ready again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pause_ms: Option<u64>,
 }
@@ -143,12 +146,13 @@ open_enum! {
         Copying = "copying",
         Stopping = "stopping",
         Verifying = "verifying",
-        /// The move has switched to the new copies, and has not ended yet.
+        /// The jobs have switched to the data on the new node, and are starting there. The move has
+        /// not ended yet.
         Starting = "starting",
         Done = "done",
         Failed = "failed",
         Cancelled = "cancelled",
-        /// No task could start on the new node, and the old copies are the current ones again.
+        /// No task could start on the new node, so the jobs use the data on the old node again.
         Undone = "undone",
     }
 }
@@ -157,9 +161,10 @@ open_enum! {
 /// to another node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DrainVolume {
-    /// The volume's name in the container engine. An unnamed (anonymous) volume that is deleted
-    /// with its container appears as `REPLICA:PATH`: its replica and its mount path. The name
-    /// `(anonymous)` stands for all unnamed volumes that the drain has not examined yet.
+    /// The volume's name in the container engine. Some unnamed (anonymous) volumes are deleted
+    /// together with their container. Such a volume appears as `REPLICA:PATH`, where `PATH` is the
+    /// mount path. The name `(anonymous)` stands for all unnamed volumes that the drain has not
+    /// examined yet.
     pub name: String,
     /// The volume's project.
     pub project: String,

@@ -7,9 +7,9 @@ use utoipa::ToSchema;
 use crate::open_enum::open_enum;
 use crate::time::Time;
 
-/// A response that describes an operation on volumes. An operation is background work that restores
-/// volumes from a backup or an uploaded file, removes them, or recovers their missing data. The
-/// operation is in progress, or has ended recently.
+/// A response that describes an operation on volumes. An operation is background work of one of
+/// these kinds: restoring volumes from a backup or an uploaded file, removing volumes, or
+/// recovering the missing data of volumes. The operation is in progress, or has ended recently.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct OperationRow {
     /// The operation's ID.
@@ -18,18 +18,18 @@ pub struct OperationRow {
     pub kind: VolumeWorkKind,
     /// The operation's project.
     pub project: String,
-    /// The node whose volumes it changes.
+    /// The node on which the operation changes volumes.
     pub node: String,
     /// Whether the operation is waiting because its node is lost.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub node_lost: bool,
-    /// The caller that has requested it.
+    /// The caller that has requested the operation.
     pub by: String,
-    /// The volumes that the operation changes. They become available to jobs all together or not at
-    /// all.
+    /// The volumes that the operation changes. Either all of these volumes become available to
+    /// jobs, or none does.
     pub volumes: Vec<OperationVolumeRow>,
-    /// The operation's state. It has fully succeeded only if the state is `done`, and none of its
-    /// volumes lists paths that could not be restored (the volume's field `unread`).
+    /// The operation's state. Even if the state is `done`, some files may not have been restored.
+    /// Each volume of the operation lists such files in the field `unread`.
     pub status: OperationState,
     /// The operation's progress, or what it waits for, in words.
     pub message: String,
@@ -39,7 +39,7 @@ pub struct OperationRow {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
     /// A machine-readable code for why the operation has failed. Present only if the node's agent
-    /// has answered the removal of a volume, or the upload of a file, with an error.
+    /// returned an error when it was asked to remove a volume, or to accept an uploaded file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error_code: Option<OperationErrorCode>,
     /// The bytes that the operation has written so far.
@@ -51,8 +51,9 @@ pub struct OperationRow {
     pub started_at: Time,
 }
 
-/// One volume of an operation, in a response. An operation is background work that restores volumes
-/// from a backup or an uploaded file, removes them, or recovers their missing data.
+/// One volume of an operation, in a response. An operation is background work of one of these
+/// kinds: restoring volumes from a backup or an uploaded file, removing volumes, or recovering the
+/// missing data of volumes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct OperationVolumeRow {
     /// The volume's name in the container engine, such as Docker.
@@ -67,14 +68,15 @@ pub struct OperationVolumeRow {
     /// damaged.
     #[serde(default)]
     pub unread_count: u64,
-    /// Whether the operation may have changed the volume before it failed or was cancelled.
+    /// Whether the operation has failed or was cancelled, but may already have changed the volume.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub in_doubt: bool,
 }
 
 /// One entry in a response that lists the work in progress on volumes. The work is a move to
-/// another node, a run of a backup, or an operation. An operation is background work that restores
-/// volumes from a backup or an uploaded file, removes them, or recovers their missing data.
+/// another node, a run of a backup, or an operation. An operation is background work of one of
+/// these kinds: restoring volumes from a backup or an uploaded file, removing volumes, or
+/// recovering the missing data of volumes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct InProgressRow {
     /// The kind of the work.
@@ -94,17 +96,17 @@ pub struct InProgressRow {
     /// The share that is done, from 0 to 100; absent if it is not known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub percent: Option<u8>,
-    /// Its progress, or what it waits for, in words.
+    /// The progress of the work, or what the work waits for, in words.
     pub message: String,
-    /// The time when it began.
+    /// The time when the work began.
     pub started_at: Time,
 }
 
 open_enum! {
     /// A kind of background work on volumes. `restore`: restoring from a backup. `upload`:
     /// restoring from an uploaded file. `removal`: deleting a volume. `recovery`: recovering
-    /// missing data. The API lists these four together as volume operations. `move` and `backup`
-    /// have lists of their own.
+    /// missing data. The API lists these four together as volume operations. `move`: moving volumes
+    /// to another node. `backup`: a run of a backup. The API lists moves and backups separately.
     VolumeWorkKind {
         Move = "move",
         Backup = "backup",
@@ -116,9 +118,9 @@ open_enum! {
 }
 
 open_enum! {
-    /// The error with which a node's agent has answered the removal of a volume, or the upload of
-    /// its files. A request that waits for that work gets the same value as `code` in its error
-    /// response.
+    /// The error that a node's agent returned when it was asked to remove a volume, or to accept
+    /// uploaded files for a volume. If an API request waits for that work, the field `code` of the
+    /// error response has the same value.
     OperationErrorCode {
         NotFound = "not_found",
         AgentRefused = "agent_refused",
@@ -127,13 +129,14 @@ open_enum! {
 }
 
 open_enum! {
-    /// The state of an operation on volumes. An operation is background work that restores volumes
-    /// from a backup or an uploaded file, removes them, or recovers their missing data. `stopping`:
-    /// the operation has failed or was cancelled, and waits until the node's agent has stopped the
-    /// work.
+    /// The state of an operation on volumes. An operation is background work of one of these kinds:
+    /// restoring volumes from a backup or an uploaded file, removing volumes, or recovering the
+    /// missing data of volumes. `stopping`: the operation has failed or was cancelled, and waits
+    /// until the node's agent has stopped the work.
     OperationState {
         Running = "running",
-        /// The operation has failed or was cancelled, and waits for its agent to stop.
+        /// The operation has failed or was cancelled, and waits until the node's agent has stopped
+        /// the work.
         Stopping = "stopping",
         Done = "done",
         Failed = "failed",

@@ -12,8 +12,8 @@ use crate::volume_operation::OperationRow;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RecoverVolumes {
-    /// The name of a job in the project. If given, only this job's volumes are recovered, with the
-    /// volumes that must be on the same node as them.
+    /// The name of a job in the project. If given, the recovery is limited to this job's volumes,
+    /// plus any volumes that must share a node with this job's volumes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,
     /// Whether to recover the missing volumes of all projects. The caller then needs the
@@ -23,13 +23,13 @@ pub struct RecoverVolumes {
     /// jobs can run].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
-    /// Whether jobs may start without the data of their anonymous (unnamed) volumes, if that can't
-    /// be recovered.
+    /// Whether a job may start even if the data of its anonymous (unnamed) volumes can't be
+    /// recovered.
     pub allow_empty: bool,
     /// Whether to recover a volume from a damaged backup snapshot, with only the files that can
     /// still be read.
     pub allow_damaged: bool,
-    /// Whether to only return the plan for the recovery, without starting it.
+    /// Whether to only return the plan for the recovery, without starting the recovery.
     pub dry_run: bool,
     /// The planned recoveries that the caller has reviewed: the list `volumes` from the response to
     /// an earlier dry run. If given, the request is refused if it would start any recovery other
@@ -48,11 +48,11 @@ pub struct RecoverVolumes {
 pub struct VolumeRecovery {
     /// The missing volumes.
     pub volumes: Vec<RecoveredVolume>,
-    /// The sizes of the groups in which the planned volumes have to be recovered, because one
-    /// request can start only so many. The groups take the volumes with the status `planned` in
-    /// order. If there are several groups, send one request for each: list its volumes in the
-    /// request's field `shown`, and set `only_shown`. Wait for the operations of one request to end
-    /// before sending the next.
+    /// One request can recover only a limited number of volumes, so the plan is split into batches.
+    /// This list has the number of volumes in each batch. The volumes with the status `planned`
+    /// fill the batches in order. If there are several batches, send one request for each: list the
+    /// batch's volumes in the request's field `shown`, and set `only_shown`. Wait for the
+    /// operations of one request to end before sending the next.
     pub batches: Vec<usize>,
     /// Whether the plan covers every missing volume. This does not mean that the recovery has
     /// ended. False if a volume is left out, or if an unreadable backup repository may have further
@@ -74,10 +74,10 @@ pub struct RecoveredVolume {
     pub name: String,
     /// The volume's project.
     pub project: String,
-    /// The node that had the volume's data before it went missing.
+    /// The node on which the missing data used to be.
     pub from: String,
-    /// The number of the missing copy of the volume, counted from 0 among the copies on the node
-    /// that had the data. A node can have several copies of a volume if each replica has its own.
+    /// A node can have several copies of a volume, if each replica has a separate copy. The copies
+    /// on a node are numbered from 0. This is the number of the missing copy.
     pub number: u32,
     /// What the plan does with the volume.
     pub status: RecoveredVolumeState,
@@ -109,11 +109,12 @@ open_enum! {
     /// decided first.
     RecoveredVolumeState {
         Planned = "planned",
-        /// An earlier recovery is bringing it back.
+        /// An earlier recovery is already recovering the volume.
         Running = "running",
-        /// All backups and nodes were read, and none has it.
+        /// All backups and nodes were checked, and none has the volume's data.
         NoSource = "no_source",
-        /// It may have a source, but something has to be repaired or decided first.
+        /// A backup or a node may have the volume's data, but something has to be repaired or
+        /// decided before the volume can be recovered.
         Blocked = "blocked",
     }
 }

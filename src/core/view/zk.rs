@@ -26,8 +26,8 @@ pub struct ZkStat {
     pub created_at: Time,
     /// The time when the znode's data last changed.
     pub modified_at: Time,
-    /// The version of the znode's data. Pass it as `?version=` to change the znode only if its data
-    /// has not changed since.
+    /// The version of the znode's data. Pass this number as `?version=` in a later change. That
+    /// change then succeeds only if the data still has this version.
     pub version: i32,
     /// The number of changes of the znode's children.
     pub cversion: i32,
@@ -134,7 +134,7 @@ pub struct ZkTreeRow {
     pub bytes: u64,
     /// The number of znodes in the subtree, including this one.
     pub nodes: u64,
-    /// The size of the data in the subtree in bytes, including that of this znode.
+    /// The size of the data in the subtree in bytes, including this znode's own data.
     pub bytes_below: u64,
 }
 
@@ -190,9 +190,9 @@ pub struct ZkSession {
     pub state: ZkSessionState,
     /// The session's timeout in milliseconds.
     pub timeout_ms: i32,
-    /// The minimum time in milliseconds that the client still has to reconnect. Only for a session
-    /// that was imported from a ZooKeeper ensemble, and whose client has not reconnected to orch
-    /// yet. The countdown starts again when the cluster gets a new leader.
+    /// The time left for the client to reconnect, in milliseconds. The client gets at least this
+    /// long. Only for a session that was imported from a ZooKeeper ensemble, and whose client has
+    /// not reconnected to orch yet. The countdown starts again when the cluster gets a new leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time_left_ms: Option<u64>,
     /// The number of the session's ephemeral znodes.
@@ -210,9 +210,11 @@ open_enum! {
     /// snapshot of the cluster's state has ended the session, and its client may not know that yet.
     ZkSessionState {
         Active = "active",
-        /// It was imported, and its client has not reconnected yet.
+        /// The session was imported from a ZooKeeper ensemble, and the client has not reconnected
+        /// to orch yet.
         Waiting = "waiting",
-        /// A restore has ended it.
+        /// The session was ended when a snapshot of the cluster's state was restored. The client
+        /// may not know that yet.
         Revoked = "revoked",
         Expired = "expired",
         Ended = "ended",
@@ -232,16 +234,16 @@ pub struct ZkClients {
     pub waiting: u64,
     /// The number of sessions that have expired without reconnecting.
     pub expired: u64,
-    /// The number of sessions that were ended before their clients reconnected. An operator ended
-    /// them, or restoring a snapshot of the cluster's state did.
+    /// The number of sessions that were ended before their clients reconnected. Such a session was
+    /// ended by an operator, or by restoring a snapshot of the cluster's state.
     pub ended: u64,
-    /// Sessions whose clients have not reconnected: the first ten that still can, and the first ten
-    /// that have expired.
+    /// Sessions whose clients have not reconnected. The list has the first ten sessions that are
+    /// still waiting for their client, and the first ten sessions that have expired.
     pub missing: Vec<ZkSession>,
 }
 
-/// A warning about orch's ZooKeeper service, in a response. It reports a migration from ZooKeeper,
-/// or client sessions, that need an operator.
+/// A warning about orch's ZooKeeper service, in a response. An operator has to attend to either a
+/// migration from ZooKeeper or some client sessions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkWarning {
     /// What the warning is about: `migration NAME`, or `revoked sessions` for sessions that were
@@ -317,8 +319,8 @@ pub struct ZkImportRow {
     pub generation: u64,
     /// The number of cancelled cutover attempts.
     pub attempt: u64,
-    /// Whether orch still refuses ZooKeeper clients although the import has ended, as it does after
-    /// an aborted live migration.
+    /// Whether orch still refuses ZooKeeper clients although the import has ended. That is the case
+    /// after a live migration was aborted.
     pub keeps_closed: bool,
     /// Client ports of the source ensemble that were seen open.
     pub ports_seen: Vec<ZkPortSeen>,
@@ -344,17 +346,18 @@ pub struct ZkImportRow {
     pub sessions: u64,
     /// Number of ephemeral znodes in the copy.
     pub ephemerals: u64,
-    /// Number of ephemeral znodes without a session: they stay until they are deleted.
+    /// The number of ephemeral znodes that belong to no session. Such znodes stay until someone
+    /// deletes them.
     #[serde(default)]
     pub orphans: u64,
-    /// Number of znodes whose ACL the source itself has lost: only the super user can access them
-    /// until an ACL is set.
+    /// The number of znodes whose ACL was already missing in the source. Only ZooKeeper's super
+    /// user can access such a znode until an ACL is set.
     #[serde(default)]
     pub unknown_acls: u64,
     /// Number of transactions applied to the copy.
     pub transactions: u64,
-    /// The number of verified transactions. A transaction is verified if the copy and the source
-    /// have the same digest after it.
+    /// The number of verified transactions. A transaction counts as verified if the copy and the
+    /// source have the same digest after applying that transaction.
     pub proven: u64,
     /// The number of transactions after which the checksums of the copy and of the source differed.
     pub mismatches: u64,
@@ -365,7 +368,7 @@ pub struct ZkImportRow {
     /// the source.
     pub compared_at: Option<String>,
     /// The copy can be verified by comparing it with a second, fresh copy of the source. This is
-    /// the zxid at which such a comparison was requested; null once it is done.
+    /// the zxid at which such a comparison was requested; null once the comparison is done.
     pub compare_since: Option<String>,
     /// The newest known zxid of the source.
     pub source_zxid: String,
@@ -394,8 +397,8 @@ pub struct ZkImportRow {
     /// serves the imported tree to clients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clients: Option<ZkClients>,
-    /// The totals of the znodes that were added from the copy to the tree that orch serves. Only in
-    /// the response to a request to add them (the step `merge`).
+    /// A merge adds znodes from the copy to the tree that orch serves. This field has the number
+    /// and size of the added znodes. Present only in the response to a merge request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub merged: Option<ZkMerged>,
 }
@@ -531,7 +534,7 @@ pub enum ZkStep {
     /// Rolls a migration back: clients return to the source ensemble.
     RolledBack,
     /// Aborts the import. If the import was following the source live, orch keeps refusing
-    /// ZooKeeper clients, since they still use the source.
+    /// ZooKeeper clients, because the clients still use the source.
     Abort {
         /// The reason for aborting the import.
         reason: String,
@@ -539,8 +542,8 @@ pub enum ZkStep {
         /// over. The step is refused if the import has another value.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         generation: Option<u64>,
-        /// Whether orch starts to accept ZooKeeper clients, and serves them the tree that it
-        /// already has. This can also be requested after the import was aborted.
+        /// Whether orch starts to accept ZooKeeper clients. The clients then see orch's existing
+        /// tree, not the imported copy. This can also be requested after the import was aborted.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         open: bool,
     },

@@ -131,13 +131,14 @@ pub struct ZkContents {
     /// The path of the largest znode. A long path is shortened.
     pub largest_path: String,
     /// The size in bytes of the request that a client would send to write the current data of the
-    /// largest znode. The servers' maximum request size has to allow it.
+    /// largest znode. The maximum request size of orch's servers must be at least this large.
     pub largest_request: u64,
     /// The number of znodes with a TTL.
     pub ttl_nodes: u64,
     /// The number of paths with a quota.
     pub quotas: u64,
-    /// The schemes in ACLs; at most 1,000.
+    /// The authentication schemes that occur in the ACLs of the copied znodes. At most 1,000 are
+    /// listed.
     pub acl_schemes: BTreeSet<String>,
     /// The users in ACLs of the scheme `sasl`; at most 1,000.
     pub sasl_users: BTreeSet<String>,
