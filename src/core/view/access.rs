@@ -8,8 +8,8 @@ use super::time::Time;
 /// An API token, as the list of tokens returns it. The token's secret is not included.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TokenRow {
-    /// The token's name. The name `everybody` is special: if such a token exists, requests without
-    /// any token get its permissions.
+    /// The token's name. The name `everybody` is special: if a token of that name exists, its
+    /// permissions apply to all requests that carry no token.
     pub name: String,
     /// The token's role: `viewer`, `operator`, `developer` or `admin`. Absent if the token was
     /// created without a role, and was given only individual permissions such as `exec:job`.
@@ -21,12 +21,12 @@ pub struct TokenRow {
     /// The permissions that the token has in addition to those of its role, for example `exec:job`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub allow: Vec<String>,
-    /// The projects that list this token's name as a member. Each key is a project, and its value
-    /// is the role that the token has in that project.
+    /// The token's roles in projects. Each key is a project whose list of members has this token's
+    /// name. The value is the token's role in that project.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub member_of: std::collections::BTreeMap<String, String>,
-    /// The further roles that the token has through role bindings. A binding gives a role to a
-    /// user, group, token or job.
+    /// The roles that the token gets from role bindings, in addition to its own role. A binding
+    /// gives a role to a user, group, token or job.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub bindings: Vec<TokenBinding>,
     /// The time when the token was created.
@@ -38,7 +38,8 @@ pub struct TokenRow {
     pub expires_at: Option<Time>,
     /// Whether the token has expired.
     pub expired: bool,
-    /// If the token was issued when a user logged in, that user, for example `user:sso/ann`.
+    /// The user whose login created this token, for example `user:sso/ann`. Absent if the token
+    /// does not come from a login.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
 }
@@ -83,7 +84,8 @@ pub struct TokenCreated {
     /// The new token's name, role and other properties.
     pub token: TokenRow,
     /// The token's secret, to send in the header `Authorization: Bearer`. It is returned only this
-    /// once. Absent for the token named `everybody`, which applies to requests without a secret.
+    /// once. The special token `everybody` has no secret, because it applies to requests that carry
+    /// no token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<String>,
 }
@@ -145,8 +147,8 @@ pub struct AuthorityRow {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RotateRequest {
-    /// How long the current authority is still trusted after it has been replaced. If this is
-    /// absent, it is trusted for 24 hours.
+    /// How long the old certificate authority is still trusted after the replacement. The default
+    /// is 24 hours.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keep: Option<String>,
 }
@@ -163,8 +165,9 @@ pub struct Whoami {
     /// The only project where the caller's token is valid.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
-    /// The project that is used when a command of the caller names no project. Present only if the
-    /// caller has no access to the project `default`, which is used otherwise.
+    /// The project to use when a command of the caller names no project. Normally, such a command
+    /// uses the project `default`. This field is present only if the caller has no access to
+    /// `default`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default_project: Option<String>,
     /// All permissions of the caller, for example `read:job`.
@@ -188,8 +191,8 @@ pub struct Whoami {
     /// When the token expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<Time>,
-    /// Whether the cluster checks tokens. False if it was started with `--insecure`, or is the
-    /// local development cluster of `orch dev`.
+    /// Whether the cluster checks tokens. False if the cluster was started with `--insecure`. Also
+    /// false for the local development cluster of `orch dev`.
     pub secure: bool,
 }
 

@@ -13,7 +13,7 @@ use super::time::Time;
 pub struct ReadAccessLog {
     /// The project [default: default].
     pub project: Option<String>,
-    /// Only requests to this replica.
+    /// Only requests to the replica with this number.
     pub index: Option<u32>,
     /// Whether to keep the stream open and send new lines.
     pub follow: bool,
@@ -37,9 +37,9 @@ pub struct ReadAccessLog {
     pub after: Option<String>,
 }
 
-/// One message of a stream of access logs. It has a log line, a notice or an error. If the request
-/// keeps the stream open with `follow`, a message may also just report how far a proxy's log has
-/// been read.
+/// One message of a stream of access logs. It has a log line, a notice or an error. If the client
+/// has set the parameter `follow`, a message can also have only a position. That position says how
+/// far a proxy's log has been read.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub struct AccessLogLine {
     /// The time when the request ended.
@@ -48,8 +48,8 @@ pub struct AccessLogLine {
     /// The name of the proxy whose log the message is about.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub proxy: String,
-    /// The position after this line in the proxy's log. Pass it in the parameter `after` to resume
-    /// reading from here.
+    /// The position in the proxy's log at which this line ends. To resume reading from here, pass
+    /// the position in the parameter `after`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub offset: Option<u64>,
     /// The line as the proxy wrote it: a JSON object.

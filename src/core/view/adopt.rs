@@ -12,7 +12,7 @@ use utoipa::ToSchema;
 pub struct AdoptRequest {
     /// The text of a job file in YAML. It must describe exactly one job, the one to create.
     pub file: String,
-    /// The containers to adopt; at most as many as the job has replicas.
+    /// The containers to adopt. Their number must not exceed the job's number of replicas.
     pub tasks: Vec<AdoptTask>,
     /// Whether to only return what would be adopted, and change nothing.
     #[serde(default)]
@@ -29,9 +29,9 @@ pub struct AdoptTask {
     /// The host on which Mesos runs the task. It must be a node of orch, given by its node name,
     /// address or host name.
     pub host: String,
-    /// The host ports that Mesos gave the task, in the order in which the job file lists its ports.
-    /// If the container already publishes one of the job's ports on the host, orch uses that host
-    /// port instead of the one given here.
+    /// The host ports that Mesos gave the task. List them in the same order as the ports in the job
+    /// file. The container may already publish one of the job's ports on the host. For such a port,
+    /// orch keeps the published host port, and ignores the number given here.
     #[serde(default)]
     pub ports: Vec<u16>,
 }

@@ -20,9 +20,9 @@ pub struct AdviceQuery {
     /// How far back the measured resource usage of jobs is considered, from 5m to 30d
     /// [default: 8d].
     pub history: Option<String>,
-    /// How long a job's usage must have been measured before the job gets advice. The parameter
-    /// `history` sets how far back measurements are read [default: 1d, or `history` if that is
-    /// shorter].
+    /// A job gets advice only if its usage has been measured for at least this long. The default is
+    /// 1d, but never more than the parameter `history`, which sets how far back measurements are
+    /// read.
     pub min_history: Option<String>,
 }
 
@@ -43,8 +43,8 @@ pub struct AdviceReport {
     pub monthly_saving: Option<f64>,
     /// The currency of the amounts of money, for example `EUR`.
     pub currency: String,
-    /// The reasons why some measurements of resource usage are missing. While any are missing, orch
-    /// does not advise any job to reserve less.
+    /// The reasons why some measurements of resource usage are missing. While measurements are
+    /// missing, orch recommends no smaller reservations.
     pub gaps: Vec<String>,
 }
 
@@ -77,22 +77,23 @@ pub struct AdviceRow {
     /// The number of measured 5-minute intervals in which a replica used more than the recommended
     /// reservation.
     pub exceeded: Option<u64>,
-    /// The money that following the advice would save in 30 days, over all replicas of the job. For
-    /// an idle job, this is what stopping the job would save.
+    /// The money that you would save in 30 days if you followed the advice, summed over all
+    /// replicas of the job. For an idle job, this is the money that you would save if you stopped
+    /// the job.
     pub monthly_saving: Option<f64>,
-    /// The forecast number of days until the task's memory limit, the project's quota or the
-    /// cluster's capacity is reached.
+    /// The predicted number of days until a limit is reached. Depending on the finding, that limit
+    /// is the task's memory limit, the project's quota or the cluster's capacity.
     pub days_left: Option<f64>,
 }
 
 open_enum! {
-    /// The kind of a finding in the advice on CPU and memory. `too_large`, `too_small`: a task
-    /// reserves much more, or less, than it uses. `throttled`: the task's CPU limit often slows it
-    /// down. `oom_killed`: the task was killed at its memory limit. `at_limit`: the task's memory
-    /// is often close to the limit. `memory_growing`: the task's memory will reach the limit.
-    /// `idle`: a service does almost nothing. `quota_full`, `cluster_full`: reservations will reach
-    /// a project's quota or the cluster's capacity. `too_little_history`: there are too few
-    /// measurements for advice.
+    /// The kind of a finding in the advice on CPU and memory. `too_large`: a task reserves much
+    /// more than it uses. `too_small`: a task reserves less than it uses. `throttled`: the task's
+    /// CPU limit often slows it down. `oom_killed`: the task was killed at its memory limit.
+    /// `at_limit`: the task's memory is often close to the limit. `memory_growing`: the task's
+    /// memory will reach the limit. `idle`: a service does almost nothing. `quota_full`,
+    /// `cluster_full`: reservations will reach a project's quota or the cluster's capacity.
+    /// `too_little_history`: there are too few measurements for advice.
     AdviceKind {
         TooLarge = "too_large",
         TooSmall = "too_small",
@@ -123,10 +124,12 @@ pub struct AdvisedChange {
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ResizeRequest {
-    /// The version that the job must be at; otherwise the request is refused.
+    /// The version that you expect the job to have. The request is refused if the job's current
+    /// version is another one.
     pub if_version: u64,
-    /// The time at which the job must have been created; otherwise the request is refused. This
-    /// guards against a job that was deleted and created again, whose version numbers start over.
+    /// The creation time that you expect the job to have. The request is refused if the job was
+    /// created at another time. This detects that the job was deleted and created again, which
+    /// restarts its version numbers.
     pub if_created_at: Option<Time>,
     /// The tasks that change.
     pub tasks: Vec<TaskResize>,
@@ -179,8 +182,8 @@ pub struct ComparedProject {
     pub days: f64,
     /// The resources that the project reserved and used over all compared days, and their cost.
     pub total: Hours,
-    /// The project's reserved and used resources and their cost, with one entry for each period of
-    /// 24 hours, oldest first.
+    /// One entry for each period of 24 hours, oldest first. An entry has the resources that the
+    /// project reserved and used in that period, and the cost of those resources.
     pub daily: Vec<Hours>,
     /// The core hours that were reserved and not used.
     pub core_hours_wasted: f64,

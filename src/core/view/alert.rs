@@ -31,7 +31,7 @@ pub struct AlertRow {
     pub summary: String,
     /// The alert's labels.
     pub labels: BTreeMap<String, String>,
-    /// The alert's annotations, as of its last change of state. For a built-in rule, the
+    /// The annotations that the alert had when its state last changed. For a built-in rule, the
     /// annotations `action` and `command` say what to do about the alert.
     pub annotations: BTreeMap<String, String>,
     /// The value of the rule's PromQL expression at the alert's last change of state. Empty for a
@@ -41,16 +41,16 @@ pub struct AlertRow {
     pub file: String,
     /// The time since which the alert's condition holds.
     pub active_since: Time,
-    /// The time since which the alert fires; null while it is pending.
+    /// The time when the alert started to fire. Null while the alert is still pending.
     pub firing_since: Option<Time>,
-    /// The time when the alert would have ended. Set only in the result of testing a rule file
-    /// against past metrics.
+    /// Set only when a rule file is tested against past metrics. In such a test, this is the time
+    /// when the alert would have ended.
     pub resolved_at: Option<Time>,
     /// The ID of the silence that matches the alert, if there is one. A silence mutes the
     /// notifications of matching alerts for some time.
     pub silence: Option<u64>,
-    /// The reason why no notifications are sent for the alert at present, for example that it is
-    /// silenced. Empty if nothing holds the notifications back.
+    /// The reason why no notifications are sent for the alert at present, for example that the
+    /// alert is silenced. Empty if nothing holds the notifications back.
     pub suppressed: String,
 }
 
@@ -85,11 +85,12 @@ impl From<&Alert> for AlertRow {
 }
 
 open_enum! {
-    /// The state of an alert. `pending`: its condition holds, but not yet for long enough to fire.
-    /// `firing`: the condition has held for long enough. `resolved`: it has ended; this is reported
-    /// only when a rule file is tested against past metrics.
+    /// The state of an alert. `pending`: the alert's condition holds, but not yet for long enough
+    /// to fire. `firing`: the condition has held for long enough. `resolved`: the alert has ended.
+    /// This last state is reported only when a rule file is tested against past metrics.
     AlertState {
-        /// The alert's condition holds, but not yet for long enough to fire.
+        /// The alert's condition is true, but has not yet been true for long enough. So the alert
+        /// does not fire yet.
         Pending = "pending",
         Firing = "firing",
         /// The alert has ended. This is reported only when a rule file is tested against past
@@ -114,7 +115,8 @@ pub struct AlertRuleRow {
     /// The name of the alerts that the rule raises. For a recording rule, the name of the metric
     /// series that it records.
     pub name: String,
-    /// The project of the rule's file; null for the cluster's rules and built-in ones.
+    /// The project that owns the rule's file. Null if the file belongs to the whole cluster, or if
+    /// the rule is built into orch.
     pub project: Option<String>,
     /// The rule's type: `builtin`, `alerting` or `recording`.
     pub r#type: String,
@@ -144,9 +146,10 @@ open_enum! {
     /// fires. `recording`: the rule records a metric, and raises no alerts. `disabled`: the rule is
     /// built in, and is switched off.
     AlertRuleState {
-        /// The rule has no alerts.
+        /// The rule has no pending or firing alerts at present.
         Inactive = "inactive",
-        /// The rule has alerts, and none of them fires yet.
+        /// The rule has only pending alerts. Their condition is true, but has not yet been true for
+        /// long enough to fire.
         Pending = "pending",
         Firing = "firing",
         /// The rule records a metric series, and raises no alerts.
@@ -162,8 +165,8 @@ open_enum! {
 pub struct RuleFileReport {
     /// The file's name.
     pub file: String,
-    /// The project to which the file belongs. Null if it belongs to the cluster, so that its rules
-    /// see the metrics of the whole cluster.
+    /// The project to which the file belongs. Null if the file belongs to the cluster. The rules of
+    /// such a file see the metrics of the whole cluster.
     pub project: Option<String>,
     /// The number of rules in the file.
     pub rules: u64,
@@ -188,7 +191,8 @@ pub struct ListAlerts {
     /// Only the alerts or rules of this project [default: those of all projects, and those of the
     /// cluster itself].
     pub project: Option<String>,
-    /// Only results for the rule or the Prometheus rule file of this name.
+    /// Only results for this name. It can be the name of a rule, or the name of a Prometheus rule
+    /// file.
     pub name: Option<String>,
     /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
@@ -204,8 +208,8 @@ pub struct ListAlerts {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct RuleOwnerQuery {
-    /// The project to which the rules belong. If this is absent, they belong to the whole cluster,
-    /// unless the caller is limited to one project. Then they belong to that project.
+    /// The project to which the rules belong. If the caller is limited to one project, the default
+    /// is that project. For other callers, the rules belong to the whole cluster by default.
     pub project: Option<String>,
 }
 
@@ -215,8 +219,8 @@ pub struct RuleOwnerQuery {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct RuleTestQuery {
-    /// The project to which the rules belong. If this is absent, they belong to the whole cluster,
-    /// unless the caller is limited to one project. Then they belong to that project.
+    /// The project to which the rules belong. If the caller is limited to one project, the default
+    /// is that project. For other callers, the rules belong to the whole cluster by default.
     pub project: Option<String>,
     /// The start of the past period against which the rules are tested, in RFC 3339 [default: a day
     /// ago].

@@ -22,11 +22,12 @@ pub struct AllocationRow {
     pub index: u32,
     /// The allocation's ID, for example `a17`; absent if the replica is not placed.
     pub id: Option<String>,
-    /// The allocation's task ID, if a Mesos framework has launched it.
+    /// The allocation's Mesos task ID. Present only if a Mesos framework has launched the
+    /// allocation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mesos_task_id: Option<String>,
-    /// The Mesos task ID of the container, if Mesos started it and orch adopted it while it was
-    /// running.
+    /// The ID that the allocation's container had as a task in Mesos. Present only for an adopted
+    /// container, which Mesos started and orch then took over without a restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub adopted_task_id: Option<String>,
     /// The node; absent if the replica is not placed.
@@ -40,23 +41,24 @@ pub struct AllocationRow {
     /// Whether the allocation receives traffic.
     #[serde(default)]
     pub ready: bool,
-    /// Whether the allocation has failed, and orch will make no further attempt to place its
-    /// replica again.
+    /// Whether orch has given up on the replica: this allocation has failed, and orch will not try
+    /// to place the replica again.
     #[serde(default)]
     pub gave_up: bool,
-    /// The reason why the replica is being moved to another node. This allocation runs until its
-    /// replacement there is ready. Absent if the replica is not being moved.
+    /// The reason why the replica is being moved to another node. This allocation keeps running
+    /// until the new allocation on the other node is ready. Absent if the replica is not being
+    /// moved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moving: Option<String>,
     /// The latest results of the allocation's health and readiness checks. Empty if the job has no
-    /// checks, or if they have no results yet.
+    /// checks, or if the checks have no results yet.
     #[serde(default)]
     pub checks: Vec<CheckRow>,
     /// The container ID of the allocation's first task, or `pid:N` for a process.
     pub container_id: Option<String>,
     /// The port numbers at which the allocation is reached, by the port's name in the job file.
     /// Usually these are ports of the node. If the allocation is attached only to cluster networks
-    /// (overlay networks across nodes), they are the ports inside the container.
+    /// (overlay networks across nodes), the numbers are those of the ports inside the container.
     pub ports: BTreeMap<String, u16>,
     /// The node's address, at which the allocation's ports are published.
     pub address: Option<String>,
@@ -70,16 +72,18 @@ pub struct AllocationRow {
     pub port_addresses: BTreeMap<String, String>,
     /// The total restarts of all tasks of the allocation.
     pub restarts: u32,
-    /// How often the replica was restarted or rescheduled in this version of the job, including in
-    /// its earlier allocations. Absent if the number is the same as the restarts of this allocation
-    /// alone, or if the allocation has ended.
+    /// How often the replica was restarted or rescheduled while it ran this version of the job. The
+    /// count includes the replica's earlier allocations. Absent if the count equals this
+    /// allocation's own number of restarts, or if this allocation has ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replica_restarts: Option<u32>,
-    /// The time when the last of the allocation's tasks started; absent until all have.
+    /// The latest start time among the allocation's tasks. Absent until all of the tasks have
+    /// started.
     pub started_at: Option<Time>,
     /// The time when the allocation was placed.
     pub created_at: Option<Time>,
-    /// The allocation's current activity or error, or why it is not placed; may be empty.
+    /// The allocation's current activity or error, in words. If the replica has no node yet, the
+    /// text says why. May be empty.
     pub message: String,
     /// A stable, machine-readable code for the allocation's current activity or error, or for why
     /// it is not placed. The field `message` says the same in words. Not every message has a code.
@@ -88,11 +92,12 @@ pub struct AllocationRow {
 }
 
 open_enum! {
-    /// The state of an allocation. `pending`: its node has not reported on it yet, or it has no
-    /// node. `starting`: its tasks are being started, or wait for a restart. `running`: all its
-    /// tasks run. `stopping`, `stopped`: it was asked to stop, and is still running or has ended.
-    /// `complete`: all tasks of a batch job's replica exited with code 0. `failed`: its restart
-    /// attempts are used up. `lost`: its node is lost.
+    /// The state of an allocation. `pending`: the replica has no node yet, or the node has not yet
+    /// reported on the allocation. `starting`: the tasks are being started, or wait for a restart.
+    /// `running`: all tasks run. `stopping`: the allocation was asked to stop, but still runs.
+    /// `stopped`: the allocation was asked to stop, and has ended. `complete`: all tasks of a batch
+    /// job's replica exited with code 0. `failed`: the allocation has used up its restart attempts.
+    /// `lost`: the allocation's node is lost.
     AllocationState {
         Pending = "pending",
         Starting = "starting",
@@ -139,7 +144,8 @@ pub struct AllocationStatus {
     /// The ID of the replica's earlier allocation, which this allocation replaced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous: Option<String>,
-    /// The number of consecutive failed allocations of the same replica before this one.
+    /// How many allocations of the same replica have failed in a row, directly before this
+    /// allocation.
     pub failures: u32,
     /// The time of the last change of the allocation's state.
     pub changed_at: Time,
@@ -167,7 +173,7 @@ pub struct TaskRow {
     pub exit_code: Option<i32>,
     /// Whether the task was killed because it ran out of memory.
     pub oom_killed: bool,
-    /// The number of the task's restarts since it was placed.
+    /// How often the task was restarted in this allocation.
     pub restarts: u32,
     /// The last error; may be empty.
     pub error: String,
@@ -176,9 +182,10 @@ pub struct TaskRow {
 }
 
 open_enum! {
-    /// The state of one task of an allocation. `pending`: nothing was done yet. `pulling`: its
-    /// image is being pulled. `starting`, `running`: it is being started, or runs. `waiting`: it
-    /// waits before the next attempt to start. `ended`: it has ended permanently.
+    /// The state of one task of an allocation. `pending`: nothing was done yet to start the task.
+    /// `pulling`: the task's image is being pulled. `starting`: the task is being started.
+    /// `running`: the task runs. `waiting`: the task waits before the next attempt to start.
+    /// `ended`: the task has ended permanently.
     TaskRowState {
         Pending = "pending",
         Pulling = "pulling",
@@ -207,8 +214,8 @@ impl From<TaskPhase> for TaskRowState {
 pub struct CheckRow {
     /// The task.
     pub task: String,
-    /// The kind of the check: a failing health check restarts the task, and a failing readiness
-    /// check stops its traffic.
+    /// The kind of the check. When a health check fails, the task is restarted. While a readiness
+    /// check fails, the task receives no traffic.
     pub kind: CheckRowKind,
     /// Whether the check passes.
     pub passing: bool,
@@ -244,9 +251,10 @@ pub struct NoteRow {
 
 /// One entry in the response to a request for logs, sent as one line of `application/x-ndjson`.
 /// Usually it is a line of a task's output. It can also be a notice in the field `note`, or an
-/// error in the field `error`. If an allocation's output can't be read completely, its last entry
-/// is an error. When a log no longer exists, the servers still keep its last lines. They send those
-/// lines before the error, without a timestamp or stream name.
+/// error in the field `error`. If an allocation's output can't be read completely, the last entry
+/// for that allocation is an error. The servers keep a copy of the last lines of a log. If the log
+/// no longer exists, the response has those lines and then the error. Those lines have no timestamp
+/// or stream name.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub struct LogLine {
     /// The line's timestamp: RFC 3339 with nanoseconds.
@@ -267,8 +275,8 @@ pub struct LogLine {
     /// The text without its line ending; invalid UTF-8 is replaced.
     #[serde(default)]
     pub line: String,
-    /// Whether the text was split because it is longer than 64 KiB. If true, it continues in the
-    /// next log line of the same task and stream.
+    /// Whether the text was split because it is longer than 64 KiB. If true, the text continues in
+    /// the next log line of the same task and stream.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub more: bool,
     /// The project.
@@ -283,16 +291,18 @@ pub struct LogLine {
     /// The line's level, if it has one: `trace`, `debug`, `info`, `warn`, `error` or `fatal`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level: Option<String>,
-    /// Whether the line does not match the search itself, and is sent only as context of a nearby
-    /// match. This occurs only if the request asked for context lines with `before` or `after`.
+    /// Whether this is a context line. A context line does not match the search, and is sent only
+    /// because a nearby line matches. This occurs only if the request asked for context lines with
+    /// `before` or `after`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub context: bool,
     /// Whether lines of the same task were skipped between the previous line and this one. This
     /// occurs only if the request asked for context lines with `before` or `after`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub gap: bool,
-    /// In a notice that the result is incomplete, which lines were left out: those `earlier` or
-    /// those `later` than the returned lines. Absent on lines of output.
+    /// Which lines are missing from an incomplete result. `earlier` means lines before the returned
+    /// ones, and `later` means lines after the returned ones. Present only in the notice that
+    /// reports the incomplete result.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub omitted: Option<String>,
     /// Whether the requested output no longer exists, so that repeating the request does not help.

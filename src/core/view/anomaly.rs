@@ -34,8 +34,9 @@ pub struct AnomalyList {
 }
 
 /// An anomaly, as the API returns it. An anomaly is a period in which a metric of a service was
-/// outside its expected range. That range comes from the service's own past. For a single replica,
-/// it comes from the service's other replicas.
+/// outside its expected range. For a whole service, the expected range is computed from the
+/// service's past measurements. For a single replica, the range is computed from the measurements
+/// of the service's other replicas.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct AnomalyRow {
     /// The owning project.
@@ -46,7 +47,7 @@ pub struct AnomalyRow {
     /// `errors` (both per second) or `latency` (seconds).
     pub signal: String,
     /// The number of the replica whose metric differs from that of the other replicas. Absent if
-    /// the service as a whole differs from its own past.
+    /// the anomaly concerns the whole service, whose metric differs from its past values.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replica: Option<u32>,
     /// The value when the anomaly was detected.
@@ -55,7 +56,7 @@ pub struct AnomalyRow {
     pub expected_low: f64,
     /// The highest value that was expected when the anomaly was detected.
     pub expected_high: f64,
-    /// Whether the anomaly's measured value and its expected range are averages over an hour.
+    /// Whether the measured value and the expected range are averages over an hour.
     pub hourly_average: bool,
     /// The start of the first measurement outside the range.
     pub started_at: Time,

@@ -8,9 +8,9 @@ use super::query::ConsistencyChoice;
 /// The header of a downloaded archive with its SHA-256 checksum, in hexadecimal digits.
 pub const CHECKSUM_HEADER: &str = "orch-sha256";
 
-/// The artifacts of one step, in the list of the artifacts of a workflow's run. Artifacts are the
-/// files that a step has stored. A step with a `matrix` runs once for each combination of values.
-/// Each combination is called a cell, and has its own set of artifacts.
+/// One entry in the list of the artifacts of a workflow's run. The entry has the artifacts of one
+/// step. Artifacts are the files that a step has stored. A step with a `matrix` runs once for each
+/// combination of values. Each combination is called a cell, and has its own set of artifacts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ArtifactSet {
     /// The step.
@@ -21,8 +21,8 @@ pub struct ArtifactSet {
     pub cell: Option<u32>,
     /// The stored files and symbolic links, by path.
     pub files: Vec<ArtifactFile>,
-    /// Whether this entry lists only some of the step's files. A download of the artifacts as a tar
-    /// archive has all of them.
+    /// Whether this entry lists only some of the step's files. To get all files, download the
+    /// artifacts as a tar archive.
     pub truncated: bool,
     /// The reason why the files can't be listed. Either the files are lost, or the servers that
     /// store them are unreachable.

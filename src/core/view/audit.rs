@@ -22,20 +22,21 @@ pub struct AuditRow {
     pub server: String,
     /// The kind of the row. `request` records a request to the REST API. `call` records a gRPC call
     /// by a server, agent or proxy. The other kinds are about the audit log itself. `file` begins
-    /// each log file. `torn` follows a row that was being written when the server was killed.
-    /// `lost` follows rows that could not be written or were cut off. `altered` reports that
-    /// another program has moved, removed or changed a log file.
+    /// each log file. `torn` reports that the previous row is incomplete, because the server was
+    /// killed while writing that row. `lost` reports that rows are missing, because they could not
+    /// be written or were cut off from the log. `altered` reports that another program has moved,
+    /// removed or changed a log file.
     pub kind: AuditRowKind,
-    /// The caller: the name of its API token, `everybody` for a request without a token, or a
-    /// server, agent or proxy, for example `agent n1`. Absent if no valid token or certificate was
-    /// shown.
+    /// The name of the caller. Usually this is the name of the caller's API token. It is
+    /// `everybody` for a request without a token. If the caller is a server, agent or proxy, it is
+    /// for example `agent n1`. Absent if the caller showed no valid token or certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub who: Option<String>,
     /// The address that the request came from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,
-    /// The request's HTTP method and path with its query, or its gRPC method. Values that could be
-    /// secret are left out.
+    /// The request's HTTP method, path and query string. For a gRPC call, this is the gRPC method.
+    /// Values that could be secret are left out.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub what: String,
     /// The HTTP status of the response. For a gRPC call, the HTTP status that corresponds to its
@@ -58,12 +59,13 @@ pub struct AuditRow {
     pub details: BTreeMap<String, Value>,
     /// The sequence number of the change that the request made to the cluster's state. Usually this
     /// is the index of the last Raft log entry that the request wrote. If the request wrote a
-    /// variable, it is the index of that write. If a server, agent or proxy joined the cluster, it
-    /// is the index of the change that admitted it.
+    /// variable, the number is the index of that write. If the request added a server, agent or
+    /// proxy to the cluster, the number is the index of that admission.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub index: Option<u64>,
-    /// The number of refused requests that this row summarizes, or the number of audit log rows
-    /// that it reports as lost. Absent if the number is 1.
+    /// One row can summarize several refused requests, or report that several rows of the audit log
+    /// were lost. In such a row, this is the number of those requests or lost rows. Absent if the
+    /// number is 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub count: Option<u64>,
     /// One row can summarize several refused requests, or report that several rows of the audit log
@@ -78,8 +80,9 @@ pub struct AuditRow {
     /// file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keeps: Option<u64>,
-    /// The SHA-256 digest that chains the rows, so that changes to the log can be detected. It
-    /// covers the previous row's hash, and this row's text up to this field.
+    /// The SHA-256 digest that chains the rows, so that changes to the log can be detected. The
+    /// digest is computed from the previous row's hash, and from the text of this row that precedes
+    /// this field.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub hash: String,
 }
@@ -106,11 +109,14 @@ open_enum! {
         Call = "call",
         /// The row marks the beginning of a file of the audit log.
         File = "file",
-        /// The previous row is incomplete, because the server was killed while writing that row.
+        /// The row reports that the previous row is incomplete. The server was killed in the middle
+        /// of writing the previous row.
         Torn = "torn",
-        /// Rows of the audit log could not be written, or were cut off.
+        /// The row reports that other rows are missing from the audit log. Those rows could not be
+        /// written, or were cut off from the log.
         Lost = "lost",
-        /// Another program has moved, removed or changed a file of the audit log.
+        /// The row reports that a program other than the server has moved, removed or changed a
+        /// file of the audit log.
         Altered = "altered",
     }
 }
@@ -155,9 +161,9 @@ pub struct ReadAudit {
     /// Only rows whose caller is the token, server, agent or proxy of this name, for example `ci`
     /// or `n1`.
     pub who: Option<String>,
-    /// Only rows that contain this text. It is searched for in the request's method and path, in
-    /// the names of the changed jobs, in the error code, and in the recorded details of the change,
-    /// such as `role=admin`.
+    /// Only rows that contain this text. The search covers the request's method and path, the names
+    /// of the changed jobs, the error code, and the recorded details of the change. An example of
+    /// such a detail is `role=admin`.
     pub what: Option<String>,
     /// Only rows since this time (RFC 3339).
     pub since: Option<Time>,

@@ -9,8 +9,8 @@ use crate::model::autoscale::{
 };
 use crate::model::time::Millis;
 
-/// The autoscaler's last decision about the number of replicas of a service, in the service's
-/// status.
+/// The autoscaler's last decision about how many replicas a service should have. The decision is
+/// part of the service's status.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct AutoscaleStatus {
     /// The minimum number of replicas.
@@ -21,16 +21,17 @@ pub struct AutoscaleStatus {
     /// limit that prevents further scaling.
     pub sentence: String,
     /// The reason for the current number of replicas. `submitted`: the number was set when the job
-    /// was submitted. `load`: the measured load needs it. `minimum`: it is the service's minimum.
-    /// `schedule`: the service's scaling schedule asks for it. `forecast`: the predicted load needs
-    /// it. `idle`: the service had no requests, and needs no replica. `requested`: the service had
-    /// requests, so it needs at least one replica. `pinned`: an operator has fixed the number for
-    /// some time. `unpinned`: that time has ended. `stabilizing`: the autoscaler is waiting before
-    /// it scales down.
+    /// was submitted. `load`: the measured load needs this number. `minimum`: the number is the
+    /// service's minimum. `schedule`: the service's scaling schedule sets this number. `forecast`:
+    /// the predicted load needs this number. `idle`: the service had no requests, and needs no
+    /// replica. `requested`: the service had requests, and needs at least one replica. `pinned`: an
+    /// operator has fixed the number temporarily. `unpinned`: the period for which an operator
+    /// fixed the number has ended. `stabilizing`: the autoscaler is waiting before it scales down.
     pub cause: String,
-    /// What keeps the service from the number of replicas that it needs. `max`: the service's
-    /// maximum. `quota`: its project's quota. `unplaced`: replicas find no node. `no_measurements`:
-    /// metrics are missing, so the service is not scaled down.
+    /// The reason why the service does not get the number of replicas that it needs. `max`: the
+    /// service has reached its maximum number of replicas. `quota`: the project's quota allows no
+    /// more replicas. `unplaced`: no node was found for some replicas. `no_measurements`: metrics
+    /// are missing, so the service is not scaled down.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held_back_by: Option<String>,
     /// The time when the decision was made.

@@ -20,7 +20,8 @@ pub struct StartBackfill {
     pub from: String,
     /// The last day or time of the period, inclusive.
     pub until: String,
-    /// How many runs may run at the same time; 1 by default.
+    /// The maximum number of the backfill's runs that are in progress at the same time. The default
+    /// is 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parallel: Option<u32>,
     /// Whether to run every step, even one that could reuse the cached result of an earlier run.
@@ -37,7 +38,7 @@ pub struct StartBackfill {
 /// past period, once for each scheduled time in that period.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackfillStatus {
-    /// The backfill's number among those of its workflow, from 1.
+    /// The backfill's number. Each workflow numbers its backfills, starting at 1.
     pub number: u32,
     /// The backfill's state.
     pub state: BackfillState,

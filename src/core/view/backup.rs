@@ -22,8 +22,8 @@ pub struct BackupSettings {
     /// The region of the S3 bucket [default: the region in the host name if that is one of
     /// Amazon's, otherwise us-east-1].
     pub region: Option<String>,
-    /// Whether the backup saves the cluster's state and keyring instead of volumes. The keyring has
-    /// the keys that encrypt secrets.
+    /// Whether the backup saves the cluster's state instead of volumes. Such a backup also saves
+    /// the keyring, which holds the keys that encrypt secrets.
     pub cluster: bool,
     /// Whether to save the volumes of all projects.
     pub all_projects: bool,
@@ -42,30 +42,35 @@ pub struct BackupSettings {
     pub keep: Option<String>,
     /// How many of the newest snapshots of each volume are kept, however old they are [default: 3].
     pub keep_last: Option<u32>,
-    /// Keep the last snapshot of each week, for this many of the latest weeks that have a snapshot.
-    /// This needs the cluster's storage format 5. A cluster has that format once all its servers
-    /// run release 0.5 or later.
+    /// The number of weekly snapshots to keep. A weekly snapshot is the last snapshot of a week.
+    /// The newest ones are kept, and weeks without a snapshot don't count. This setting needs the
+    /// cluster's storage format 5. A cluster has that format once all its servers run release 0.5
+    /// or later.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep_weekly: Option<u32>,
-    /// Keep the last snapshot of each month, for this many of the latest months that have a
-    /// snapshot. This needs the cluster's storage format 5. A cluster has that format once all its
-    /// servers run release 0.5 or later.
+    /// The number of monthly snapshots to keep. A monthly snapshot is the last snapshot of a month.
+    /// The newest ones are kept, and months without a snapshot don't count. This setting needs the
+    /// cluster's storage format 5. A cluster has that format once all its servers run release 0.5
+    /// or later.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep_monthly: Option<u32>,
-    /// Keep the last snapshot of each year, for this many of the latest years that have a snapshot.
-    /// This needs the cluster's storage format 5. A cluster has that format once all its servers
-    /// run release 0.5 or later.
+    /// The number of yearly snapshots to keep. A yearly snapshot is the last snapshot of a year.
+    /// The newest ones are kept, and years without a snapshot don't count. This setting needs the
+    /// cluster's storage format 5. A cluster has that format once all its servers run release 0.5
+    /// or later.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep_yearly: Option<u32>,
-    /// Shell commands by job name, for example to dump a database. Each command runs in every
-    /// replica of its job before the job's volumes are saved.
+    /// Shell commands to run before volumes are saved, for example to dump a database. Each key is
+    /// the name of a job. The value is the command, which runs in every replica of that job before
+    /// the job's volumes are saved.
     pub before: BTreeMap<String, String>,
-    /// Whether to read all volumes directly while their jobs keep running. Otherwise each volume is
-    /// first copied on its node, and its job is paused briefly so that the copy is consistent.
+    /// Whether to save all volumes without pausing the jobs that use them. If false, each volume is
+    /// first copied on its node. The job that uses the volume is then paused briefly, so that the
+    /// copy is consistent.
     pub live: bool,
-    /// The volumes to read directly while their jobs keep running, without a pause. Each gets a
-    /// snapshot of its own. If the backup saves the volumes of all projects, a name can be
-    /// `PROJECT/NAME`.
+    /// The names of volumes to save without pausing the jobs that use them. Each of these volumes
+    /// gets a separate snapshot. If the backup saves the volumes of all projects, a name can have
+    /// the form `PROJECT/NAME`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub live_volumes: Vec<String>,
     /// The names of the volumes that the backup does not save.
@@ -75,16 +80,17 @@ pub struct BackupSettings {
     /// dump. The setting `before` lists those commands [default: the time limit of the whole run].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub before_timeout: Option<String>,
-    /// How long a job may be paused while its volumes are copied. After that, the job resumes and
-    /// the run fails [default: 30s].
+    /// How long a job may be paused while its volumes are copied. If copying takes longer, the job
+    /// resumes, and the backup's run fails [default: 30s].
     pub max_pause: Option<String>,
     /// The longest duration of a run [default: 24h].
     pub timeout: Option<String>,
 }
 
 /// A request to add or replace a backup. A backup saves volumes, or the cluster's state, on a
-/// schedule. It stores them as snapshots in a restic repository. When you replace a backup without
-/// changing its repository, you can leave out the credentials. The stored ones then stay in use.
+/// schedule. It stores them as snapshots in a restic repository. When you replace a backup and keep
+/// the same repository, you can leave out the credentials. The backup then keeps its stored
+/// credentials.
 #[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PutBackup {
@@ -96,7 +102,8 @@ pub struct PutBackup {
     pub access_key_id: Option<String>,
     /// S3's secret access key.
     pub secret_access_key: Option<String>,
-    /// The session token of a temporary access key. Runs fail once it has expired.
+    /// The session token of a temporary S3 access key. After the token has expired, the backup's
+    /// runs fail.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub session_token: Option<String>,
 }
@@ -112,8 +119,8 @@ pub struct BackupRow {
     pub project: String,
     /// The backup's settings, with all defaults.
     pub settings: BackupSettings,
-    /// The backup's author: the last caller that created or replaced the backup and gave the
-    /// repository's password. Not set if that caller is unknown.
+    /// The backup's author. A caller becomes the author by giving the repository's password in a
+    /// request that creates or replaces the backup. Not set if the author is unknown.
     #[serde(default)]
     pub author: Option<String>,
     /// What the backup saves, in words.
@@ -130,25 +137,26 @@ pub struct BackupRow {
     pub next_run_at: Option<Time>,
     /// The backup's last runs, newest first.
     pub runs: Vec<BackupRunRow>,
-    /// The volumes that the backup saves, with one row for each node that has data of a volume. The
-    /// rows are ordered by the time of their last backup, oldest first.
+    /// The volumes that the backup saves. A volume has one row for each node that holds data of the
+    /// volume. The row whose data was saved longest ago comes first.
     pub volumes: Vec<BackupVolumeRow>,
     /// Warnings about what the backup does not protect.
     pub warnings: Vec<String>,
-    /// The volumes in which a run has found much less data than in earlier snapshots, which
-    /// suggests a loss of data. The backup's list `warnings` also reports each of them in words.
+    /// The volumes that seem to have lost data. In each of these volumes, a run of the backup has
+    /// found much less data than earlier snapshots have. The backup's list `warnings` also reports
+    /// each such volume in words.
     #[serde(default)]
     pub losses: Vec<BackupLossRow>,
-    /// Warnings about the removal of old snapshots. A warning may say that another cluster writes
-    /// to the same repository, or that snapshots are not removed until an operator confirms that
-    /// they may expire. The backup's general list `warnings` includes these too.
+    /// Warnings about the removal of old snapshots. For example, another cluster may write to the
+    /// same repository. Or old snapshots may be kept until an operator confirms their removal. The
+    /// backup's general list `warnings` includes these warnings too.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub expiry_warnings: Vec<String>,
 }
 
 /// A volume that seems to have lost data, in the status of a backup. The backup has found much less
-/// data in the volume than before. The last snapshot with all the data does not expire, so you can
-/// restore the volume from it.
+/// data in the volume than before. The last snapshot from before the loss does not expire, so you
+/// can use that snapshot to restore the volume.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupLossRow {
     /// The volume's name in the container engine, such as Docker.
@@ -157,9 +165,9 @@ pub struct BackupLossRow {
     pub node: String,
     /// The ID of the last snapshot that has all of the volume's data, from before the loss.
     pub snapshot: String,
-    /// The time of the last snapshot that has all of the volume's data.
+    /// The time of the last snapshot from before the loss of data.
     pub snapshot_at: Time,
-    /// The volume's size in the last snapshot that has all of its data, in bytes.
+    /// The volume's size in bytes, in the last snapshot from before the loss of data.
     pub bytes_before: u64,
     /// The volume's size in the first snapshot that shows the loss, in bytes.
     pub bytes_after: u64,
@@ -168,16 +176,18 @@ pub struct BackupLossRow {
 open_enum! {
     /// The state of a scheduled backup. `pending`: the backup has not run yet. `running`: a run is
     /// in progress. `succeeded`, `failed`: the outcome of the last run. `late`: a run is overdue.
-    /// `paused`: the backup is new and has found snapshots with its name in the repository, or it
-    /// was restored with the cluster's state. It waits until you start a run by hand, so that you
-    /// can restore data first. `suspended`: no run starts, because the caller that set up the
-    /// backup has lost its token or a required permission.
+    /// `paused`: the backup waits until you start a run by hand, so that you can restore data
+    /// first. A new backup is paused if the repository already has snapshots under the backup's
+    /// name. A backup is also paused when a restore of the cluster's state brings the backup back.
+    /// `suspended`: no run starts, because whoever set up the backup no longer has a valid token or
+    /// a required permission.
     BackupState {
         /// The backup has not run yet.
         Pending = "pending",
         Running = "running",
         Paused = "paused",
-        /// The caller that set up the backup has lost its token or a required permission.
+        /// The backup starts no runs, because whoever set up the backup no longer has a valid token
+        /// or a required permission.
         Suspended = "suspended",
         Failed = "failed",
         /// A scheduled run of the backup is overdue.
@@ -206,12 +216,14 @@ pub struct BackupRunRow {
     /// The number of bytes that the run has written to the repository. Backups are incremental, so
     /// this can be much less than the size of the saved data.
     pub uploaded_bytes: u64,
-    /// The longest time for which the run paused a job to copy its volumes, in milliseconds.
+    /// The run's longest pause of a job, in milliseconds. A backup pauses a job while the job's
+    /// volumes are copied.
     pub pause_ms: u64,
     /// The errors that occurred in the run. If there are many, only the first ones are listed.
     pub errors: Vec<String>,
-    /// The volumes whose snapshots may be inconsistent. Their jobs were not paused, and files may
-    /// have changed while the run read them. If there are many, only the first ones are listed.
+    /// The volumes whose snapshots may be inconsistent. The jobs that use these volumes were not
+    /// paused, so files may have changed during the backup. If there are many such volumes, only
+    /// the first ones are listed.
     #[serde(default)]
     pub changed: Vec<BackupChangedRow>,
     /// A warning that a volume seems to have lost data, or that the run has left work for a later
@@ -219,7 +231,7 @@ pub struct BackupRunRow {
     pub warning: Option<String>,
     /// The expired snapshots that the run has removed, if any. This field needs the cluster's
     /// storage format 5. A cluster has that format once all its servers run release 0.5 or later.
-    /// Until then, the run's `warning` reports them in words.
+    /// With an older format, the run's field `warning` reports the removed snapshots in words.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub removed: Option<BackupRemovedRow>,
 }
@@ -236,8 +248,8 @@ pub struct BackupRemovedRow {
     pub newest_at: Time,
 }
 
-/// A volume that a backup read without pausing its job. Its snapshot may be inconsistent, because
-/// files may have changed while they were read.
+/// A volume that a backup saved while the job that uses the volume kept running. The volume's
+/// snapshot may be inconsistent, because files may have changed during the backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupChangedRow {
     /// The volume's name in the container engine, such as Docker.
@@ -261,18 +273,18 @@ open_enum! {
     }
 }
 
-/// A volume in the status of the backup that saves it. A named volume can have separate data on
-/// several nodes. Its data on one node is called a copy, and each copy has its own row.
+/// One copy of a volume, in the status of a backup that saves the volume. A named volume can have
+/// separate data on several nodes. The volume's data on one node is called a copy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupVolumeRow {
     /// The volume's name in the container engine, such as Docker.
     pub name: String,
     /// The node that has this copy of the volume.
     pub node: String,
-    /// The time when any backup last saved the copy.
+    /// The time when this copy of the volume was last saved, by this backup or by another one.
     pub last_backup_at: Option<Time>,
-    /// The name of the backup that last saved this copy of the volume. Set only if that is not the
-    /// backup whose status this is.
+    /// The name of another backup, if that other backup was the last to save this copy of the
+    /// volume. Otherwise not set.
     pub saved_by: Option<String>,
     /// The state of this copy of the volume. The list of volumes reports the same state.
     pub status: VolumeCopyState,
@@ -285,13 +297,14 @@ pub struct BackupVolumeRow {
 pub struct BackupWritten {
     /// The ID of the backup's run that the request has started, if it has started one.
     pub run: Option<u64>,
-    /// The number of existing snapshots that would expire because the request has changed how long
-    /// snapshots are kept. They are not removed until you confirm it, by starting a run of the
-    /// backup with the parameter `accept_expiry`. Set only after a `PUT` of the backup, and only if
-    /// the number is known.
+    /// The number of existing snapshots that would expire under the request's new settings for how
+    /// long snapshots are kept. These snapshots are not removed until you confirm the removal. To
+    /// confirm, start a run of the backup with the parameter `accept_expiry`. Set only in the
+    /// response to a `PUT` of the backup, and only if the number is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held_snapshots: Option<u64>,
-    /// After a `PUT` of the backup, warnings about its settings for how long snapshots are kept.
+    /// Warnings about the backup's settings for how long snapshots are kept. Present only in the
+    /// response to a `PUT` of the backup.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
@@ -318,14 +331,16 @@ pub struct BackupSnapshotRow {
     pub host: String,
     /// The names of the volumes in the snapshot, or `cluster` if it has the cluster's state.
     pub contents: Vec<String>,
-    /// Whether the snapshot may be inconsistent, because its job was not paused and files changed
-    /// while they were read. Agents older than 0.5.0 don't record that.
+    /// Whether the snapshot may be inconsistent. True if files changed during the backup, because
+    /// the job that uses the files was not paused. Agents older than version 0.5.0 don't record
+    /// such changes.
     #[serde(default)]
     pub may_be_torn: bool,
     /// The size of the snapshot's contents, in bytes.
     pub bytes: u64,
-    /// Whether the snapshot was taken from data that this cluster no longer has. Either it comes
-    /// from another cluster, or the volume's data on that node has since been reset or removed.
+    /// Whether the snapshot's original data is not in this cluster now. That is the case if another
+    /// cluster made the snapshot. It is also the case if the volume's data on the snapshot's node
+    /// was reset or removed after the snapshot was taken.
     pub earlier: bool,
     /// The ID of the cluster that made the snapshot. Absent if the snapshot was made by an agent
     /// older than version 0.5.0, which does not record the ID.
@@ -341,8 +356,8 @@ pub struct BackupSnapshotRow {
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RestoreBackup {
-    /// The volume to restore, by its name in the container engine (such as Docker) or by its name
-    /// in a job file.
+    /// The name of the volume to restore. Give either the name that the container engine (such as
+    /// Docker) uses, or the name that a job file uses.
     pub volume: String,
     /// The ID of the snapshot to restore from [default: the newest snapshot of the volume].
     pub snapshot: Option<String>,
@@ -367,8 +382,9 @@ pub struct RestoreBackupQuery {
     pub project: Option<String>,
     /// Whether to answer with 202 as soon as the cluster has recorded the request, instead of
     /// waiting until the volume is restored. This needs the cluster's storage format 5. A cluster
-    /// has that format once all its servers run release 0.5 or later. Until then, the parameter is
-    /// ignored, but servers up to release 0.4.0 refuse it with 400.
+    /// has that format once all its servers run release 0.5 or later. With an older format, newer
+    /// servers ignore the parameter. Servers of release 0.4.0 or older refuse the parameter with
+    /// status 400.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub detach: bool,
 }
@@ -395,8 +411,8 @@ pub struct BackupRestored {
 /// begun, and continues in the background.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupRestoreStarted {
-    /// The cluster's record of the running restore of the volume. Use its ID to follow or cancel
-    /// the restore.
+    /// The cluster's record of the restore that is in progress. Use the ID in this record to follow
+    /// or cancel the restore.
     #[serde(flatten)]
     pub operation: crate::volume_operation::OperationRow,
     /// A description of the volume as it will be if the restore succeeds.
@@ -421,14 +437,14 @@ pub struct BackupProject {
 pub struct RunBackup {
     /// The backup's project [default: default].
     pub project: Option<String>,
-    /// The name of a volume whose loss of data is intended. When a volume suddenly has much less
-    /// data, the backup reports a loss, and keeps the last snapshot with all the data. Naming the
-    /// volume here lets the snapshots from before the loss expire.
+    /// The name of a volume from which data was deleted on purpose. When a volume suddenly has much
+    /// less data, the backup reports a loss, and keeps the last snapshot from before the loss. If
+    /// you name the volume here, the snapshots from before the loss can expire.
     pub accept_loss: Option<String>,
     /// Whether to confirm that existing snapshots may expire. The backup's settings for how long
-    /// snapshots are kept then apply to all snapshots, including those that other clusters made. If
-    /// the backup has warned that snapshots are missing from its repository, this also confirms
-    /// that they are gone for good.
+    /// snapshots are kept then apply to all snapshots, including those that other clusters made.
+    /// The backup may also have warned that snapshots are missing from the repository. In that
+    /// case, this parameter also confirms that the missing snapshots are gone permanently.
     #[serde(default)]
     pub accept_expiry: bool,
 }

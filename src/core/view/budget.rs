@@ -25,7 +25,7 @@ pub struct Spending {
     /// `tokens`.
     pub spent: BTreeMap<String, f64>,
     /// How much more the running steps are expected to spend, by the amount's name, such as `cost`.
-    /// This is their estimated spending minus what they have spent so far.
+    /// Each value is the estimated total of those steps, minus what they have spent so far.
     pub reserved: BTreeMap<String, f64>,
     /// The budget's limit for each amount, by the amount's name. Empty if there is no budget.
     pub limits: BTreeMap<String, f64>,
@@ -44,27 +44,30 @@ pub struct CostReport {
     pub since: Time,
     /// The currency of all costs, as set in the cluster's variable `orch/prices`. May be empty.
     pub currency: String,
-    /// Whether prices for resources are set in the cluster's variable `orch/prices`. If they are
-    /// not, the amount `cost` includes only the costs that steps report themselves.
+    /// Whether prices for resources are set in the cluster's variable `orch/prices`. Without such
+    /// prices, the amount `cost` includes only the costs that steps report themselves.
     pub has_prices: bool,
     /// The total of each amount over the reported period, by the amount's name.
     pub total: BTreeMap<String, f64>,
     /// The cost in this calendar month.
     pub month: f64,
-    /// The projected cost at the end of this month, at its daily average so far.
+    /// The projected total cost of this calendar month. The projection assumes that the average
+    /// cost per day stays as it has been in this month.
     pub projection: f64,
     /// The total spending, and the projected cost at the end of the month, in words.
     pub message: String,
-    /// The budget of each project, with its spending in the budget's current day, week or month.
-    /// Empty if the request asked for one workflow with the parameter `job`.
+    /// The budget of each project. Each row also has what the project has spent in the budget's
+    /// current period, which is a day, week or month. Empty if the request asked for one workflow
+    /// with the parameter `job`.
     pub budgets: Vec<Spending>,
-    /// The spending of each workflow. If a workflow starts other workflows, their spending is not
-    /// included.
+    /// The spending of each workflow. A workflow's row does not include the spending of other
+    /// workflows that it starts.
     pub workflows: Vec<Spending>,
-    /// The spending of each step. If a step starts other workflows, their spending is not included.
+    /// The spending of each step. A step's row does not include the spending of workflows that the
+    /// step starts.
     pub steps: Vec<Spending>,
-    /// The most expensive runs that the cluster still stores. The spending of a run includes that
-    /// of the runs which it has started.
+    /// The most expensive runs that the cluster still stores. A run can start other runs. Their
+    /// spending is included in the row of the run that started them.
     pub runs: Vec<Spending>,
 }
 
@@ -128,8 +131,8 @@ pub struct SetBudget {
     /// reaches a threshold.
     #[schema(value_type = Option<Vec<u32>>)]
     pub warn: Option<Vec<u8>>,
-    /// What happens to the project's runs when a limit is reached. With `fail`, they fail. With
-    /// `approve`, they wait until the limit is raised or the next period begins.
+    /// What happens to the project's runs when a limit is reached. With `fail`, the runs fail. With
+    /// `approve`, the runs wait until the limit is raised or the next period begins.
     #[serde(rename = "else")]
     pub otherwise: Option<String>,
 }

@@ -16,13 +16,13 @@ pub struct DeploymentSteps {
     pub all: Vec<String>,
     /// The number of steps that are done.
     pub done: usize,
-    /// The share of requests that is sent to the canaries, for example `5%`. Absent if no specific
-    /// share is set for them.
+    /// The share of requests that is sent to the canaries, for example `5%`. Absent if the
+    /// deployment sets no specific share.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub traffic: Option<String>,
-    /// Whether the deployment has paused at a step that waits for an operator, and has more steps
-    /// after it. Resume the deployment to continue with those steps. If you promote it instead, it
-    /// skips them and replaces the remaining old replicas.
+    /// Whether the deployment waits for an operator at a step that is not the last step. Resume the
+    /// deployment to continue with the later steps. If you promote the deployment instead, the
+    /// later steps are skipped, and the remaining old replicas are replaced.
     pub needs_resume: bool,
     /// The current or most recent check, which compares measurements of the new and the old
     /// version.
@@ -54,8 +54,8 @@ pub struct CheckFigures {
     /// The number of requests that proxies sent to the version's replicas. Each retry counts as a
     /// request.
     pub requests: u64,
-    /// The number of requests to the version's replicas that failed, even if a retry then
-    /// succeeded.
+    /// The number of failed requests to the version's replicas. A failed request counts even if a
+    /// retry then succeeded.
     pub errors: u64,
     /// The 95th percentile of the time until a response began, in microseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -70,7 +70,7 @@ pub struct CheckFigures {
 pub struct CheckCriterion {
     /// The name of the criterion: `requests`, `errors`, `latency`, `restarts`, `query` or `job`.
     /// `query` is a PromQL comparison that must hold. `job` is a batch job or workflow that must
-    /// succeed. The job file sets both under `update.checks`.
+    /// succeed. The job file sets the criteria `query` and `job` under `update.checks`.
     pub name: String,
     /// The old version's value.
     pub old: String,

@@ -21,7 +21,8 @@ pub struct DeploymentRow {
     pub job: String,
     /// The new version.
     pub version: u64,
-    /// The last healthy version before the new one; absent if there was none.
+    /// The job's last healthy version before this deployment. Absent if the job had no healthy
+    /// version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<u64>,
     /// The strategy: `rolling`, `canary` or `blue-green`.
@@ -34,8 +35,8 @@ pub struct DeploymentRow {
     /// says the same in words. Not every reason has a code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
-    /// The reason why the deployment failed. Present only if the job was then reverted to an
-    /// earlier version. The text describes only the failure, and does not mention the revert.
+    /// The reason why the deployment failed. Present only if the job was reverted to an earlier
+    /// version after the failure. The text does not mention the revert.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<String>,
     /// The deployment's progress; absent if there is a newer deployment.
@@ -44,10 +45,10 @@ pub struct DeploymentRow {
     /// What the deployment is waiting for; absent if it is finished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits: Option<DeploymentWait>,
-    /// Whether the deployment is waiting to be promoted, which lets it replace the remaining old
-    /// replicas. A canary deployment waits when its canaries, the first replicas of the new
-    /// version, are all ready. A blue-green deployment waits when all replicas of the new version
-    /// are ready.
+    /// Whether the deployment is waiting to be promoted. Promotion lets the deployment replace the
+    /// remaining old replicas. A canary deployment waits for promotion once all canaries are ready.
+    /// Canaries are the first replicas of the new version. A blue-green deployment waits for
+    /// promotion once all replicas of the new version are ready.
     pub needs_promotion: bool,
     /// The steps of a canary deployment, with the measurements that compare the old and the new
     /// version. Absent if the deployment has no steps or skips them.
@@ -57,16 +58,17 @@ pub struct DeploymentRow {
     /// replace the remaining old replicas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub promoted_at: Option<Time>,
-    /// If this deployment returns the job to an earlier version after a failed deployment, the ID
-    /// of the failed deployment.
+    /// The ID of the failed deployment that this deployment undoes. Present only if this deployment
+    /// returns the job to an earlier version after such a failure.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reverts: Option<String>,
     /// If this deployment failed and was reverted, the ID of the deployment that returns the job to
     /// the earlier version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reverted_by: Option<String>,
-    /// If the deployment has failed, the last failure of up to 3 of its replicas, each with its
-    /// last lines of output. Left out in lists of deployments.
+    /// The failures of replicas, if the deployment has failed. At most 3 replicas are listed. Each
+    /// entry has the replica's last failure and last lines of output. This field is left out in
+    /// lists of deployments.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failures: Vec<Failure>,
     /// When the version was submitted.
@@ -78,9 +80,9 @@ pub struct DeploymentRow {
 open_enum! {
     /// The state of a deployment. A deployment replaces the replicas of a service or system job
     /// with those of a new version. `running`: the deployment is in progress, or waits for
-    /// promotion. `paused`: it waits to be resumed. `successful`: all replicas run the new version
-    /// and are ready. `failed`: the deployment has failed or was aborted. `superseded`: a newer
-    /// version has replaced it, or the job was stopped.
+    /// promotion. `paused`: the deployment waits to be resumed. `successful`: all replicas run the
+    /// new version and are ready. `failed`: the deployment has failed or was aborted. `superseded`:
+    /// the deployment has ended because the job got a newer version or was stopped.
     DeploymentState {
         Running = "running",
         Paused = "paused",
@@ -160,7 +162,7 @@ impl Default for AbortRequest {
 #[serde(deny_unknown_fields)]
 pub struct RollbackRequest {
     /// The version to roll back to [default: the last healthy version that differs from the current
-    /// one]. The default skips the versions of a release that failed and was undone. A release is a
+    /// one]. The default is never a version from a failed release that was undone. A release is a
     /// submission of several jobs together.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,

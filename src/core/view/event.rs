@@ -12,8 +12,8 @@ use crate::open_enum::open_enum;
 /// depends on `kind`, the kind of object that has changed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct EventRow {
-    /// The event's number. Events are numbered from 1 without gaps. Pass a number as the parameter
-    /// `since` to get the events after it.
+    /// The event's number. Events are numbered from 1 without gaps. To get the events after this
+    /// one, pass this number as the parameter `since`.
     pub index: u64,
     /// The time when the change was applied.
     pub at: Time,
@@ -49,8 +49,8 @@ pub struct EventRow {
     /// The project of the job, deployment, allocation or variable that the event is about.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
-    /// The job that the event is about, or the job of the deployment or allocation that it is
-    /// about.
+    /// The name of the job that the event is about. In an event about a deployment or an
+    /// allocation, this is the job to which that deployment or allocation belongs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,
     /// The version of the job, in an event about a job or a deployment. In an event about a
@@ -66,7 +66,8 @@ pub struct EventRow {
     /// The replica number. In an event about a run of a workflow, the run's number instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replica: Option<u32>,
-    /// The node that the event is about, or the node of the allocation that it is about.
+    /// The name of the node that the event is about. In an event about an allocation, this is the
+    /// allocation's node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
     /// The new state of an allocation or node.
@@ -137,11 +138,11 @@ open_enum! {
         Volume = "volume",
         Backup = "backup",
         Release = "release",
-        /// A deployment that was made through orch's Marathon-compatible API.
+        /// The event is about a deployment that was made through orch's Marathon-compatible API.
         Marathon = "marathon",
-        /// The cluster's clock was set.
+        /// The event reports that the cluster's clock was set.
         Time = "time",
-        /// The cluster's state was restored from a snapshot.
+        /// The event reports that the cluster's state was restored from a snapshot.
         Restored = "restored",
     }
 }
@@ -196,12 +197,12 @@ pub struct EventPage {
     pub items: Vec<EventRow>,
     /// The value to pass as the parameter `since` to get the next page.
     pub next_since: u64,
-    /// The number of matching events that are older than those on this page. Counted only if the
+    /// How many older events also match the request, but are not on this page. Counted only if the
     /// request asked for the newest events with the parameter `last`.
     #[serde(default)]
     pub earlier: u64,
-    /// The time of the oldest event that the cluster still stores. Absent if no event has been
-    /// deleted yet, so that the history is complete.
+    /// The time of the oldest event that the cluster still stores. Absent if the cluster still
+    /// stores all events.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kept_since: Option<Time>,
 }

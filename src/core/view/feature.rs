@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 pub struct Features {
     /// The names of the features that are known to be unused. The possible names are `images`,
     /// `networks`, `policies`, `pools`, `projects`, `proxies`, `runs`, `secrets`, `sources`,
-    /// `topics`, `variables`, `volumes` and `zookeeper`. A feature is never listed if the caller
-    /// has no permission to read its objects.
+    /// `topics`, `variables`, `volumes` and `zookeeper`. A feature is listed only if the caller may
+    /// read that feature's objects.
     pub unused: Vec<String>,
 }

@@ -34,7 +34,8 @@ open_enum! {
         Directory = "directory",
         /// A symbolic link.
         Link = "link",
-        /// Any other type, for example a socket or a device.
+        /// An entry that is not a regular file, a directory or a symbolic link. Examples are
+        /// sockets and devices.
         Special = "other",
     }
 }

@@ -16,14 +16,14 @@ pub struct FrameworkStatus {
     pub name: String,
     /// The state of the framework's connection.
     pub state: FrameworkState,
-    /// The time when the framework entered its state.
+    /// The time when the state of the framework's connection last changed.
     pub since: Time,
     /// The time when orch stops the framework's tasks, unless the framework subscribes again before
     /// then. Set only while the framework is disconnected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub teardown_at: Option<Time>,
-    /// The number of tasks that have ended, but for which the framework has not yet acknowledged
-    /// the final Mesos status update.
+    /// The number of ended tasks whose final Mesos status update the framework has not yet
+    /// acknowledged.
     pub unacknowledged: u32,
 }
 

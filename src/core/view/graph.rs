@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// One dependency in the graph of dependencies between jobs. The dependent job, in the field `job`,
-/// depends on the needed job, in the field `needs`.
+/// One dependency in the graph of dependencies between jobs. It links two jobs: the dependent job
+/// (the field `job`) needs another job, called the needed job (the field `needs`).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GraphRow {
     /// The project of the dependent job.
@@ -16,11 +16,11 @@ pub struct GraphRow {
     /// The name of the needed job.
     pub needs: String,
     /// The state that the needed job must reach before the dependent job starts: `started`,
-    /// `healthy` or `completed`. The value `with` instead means that the dependent job runs on the
-    /// same nodes as the needed job.
+    /// `healthy` or `completed`. The fourth possible value, `with`, is not a state. It means that
+    /// the dependent job runs on the same nodes as the needed job.
     pub until: String,
     /// Whether the dependency is met.
     pub met: bool,
-    /// The reason why the dependency is not met; empty if it is.
+    /// The reason why the dependency is not met. Empty if the dependency is met.
     pub message: String,
 }

@@ -20,7 +20,7 @@ use super::time::Time;
 
 /// A row in the list of the container images that were pushed to a project. The cluster's servers
 /// store pushed images, so no registry is needed. There is one row for each platform of an image.
-/// If an image has expired or was removed, so that only its name is left, that name also gets a
+/// An image's name can remain after the image has expired or was removed. Such a name also gets a
 /// row.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ImageView {
@@ -36,18 +36,19 @@ pub struct ImageView {
     pub bytes: u64,
     /// The time of the push.
     pub pushed_at: Time,
-    /// Whether the name under which this image was pushed still refers to it. False, for example,
-    /// after another image was pushed under the same name.
+    /// Whether the image's name still refers to this image. False, for example, after another image
+    /// was pushed under the same name.
     pub is_current: bool,
-    /// The jobs that use the image in a version or a workflow run that the cluster still stores.
-    /// Jobs that the caller may not read are left out.
+    /// The jobs that use the image. A job is listed if one of its stored versions or stored
+    /// workflow runs uses the image. Jobs that the caller may not read are left out.
     pub jobs: Vec<String>,
     /// The number of servers that are known to store the image.
     pub copies: u64,
     /// The number of servers that should store the image.
     pub copies_wanted: u64,
-    /// What is wrong with the image, and the remedy. The text forms a sentence if you put the
-    /// image's name before it. For example, it may begin with `has expired or was removed`.
+    /// What is wrong with the image, and the remedy. The text is a sentence without its subject,
+    /// which is the image's name. For example, the text may begin with
+    /// `has expired or was removed`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
 }
@@ -59,12 +60,12 @@ impl ImageView {
     }
 }
 
-/// The response with what a client needs to know before it builds a container image and pushes it
-/// to a project. The cluster's servers store pushed images, so no registry is needed.
+/// The response that prepares a client for building a container image and pushing the image to a
+/// project. The cluster's servers store pushed images, so no registry is needed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ImageTargets {
-    /// The platforms of the nodes that have a container engine such as Docker, for example
-    /// `linux/amd64`.
+    /// The platforms of the cluster's nodes, for example `linux/amd64`. Only nodes with a container
+    /// engine, such as Docker, are considered.
     pub platforms: Vec<String>,
     /// Whether the server is the local development cluster that `orch dev` starts.
     pub is_dev: bool,
@@ -86,9 +87,9 @@ pub struct BlobList {
     pub digests: Vec<String>,
 }
 
-/// The request that completes the push of a container image to a project. It gives a name to a set
-/// of images, which has one image for each platform, such as `linux/amd64`. The layers of these
-/// images must already be uploaded to the project.
+/// The request that completes the push of a container image to a project. The request gives one
+/// name to a set of images. The set has one image for each platform, such as `linux/amd64`. The
+/// layers of these images must already be uploaded to the project.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ImagePush {
@@ -108,8 +109,8 @@ pub struct PushedImageView {
     pub name: String,
     /// The digest of the image's configuration (its OCI config), by platform.
     pub digests: BTreeMap<String, String>,
-    /// Whether the push has changed anything. True if the image name is new, or if it referred to
-    /// other images before.
+    /// Whether the push has changed anything. True if the image name is new, or if the name
+    /// referred to other images before the push.
     pub is_changed: bool,
     /// The jobs that use an image of this name.
     pub jobs: Vec<String>,
@@ -127,7 +128,8 @@ pub struct RemoveImage {
     pub project: Option<String>,
     /// The name, with an optional tag.
     pub name: String,
-    /// Whether to remove the name even if earlier versions of jobs need its image for a rollback.
+    /// Whether to remove the name even if the image is still needed to roll a job back to an
+    /// earlier version.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
 }

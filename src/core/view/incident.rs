@@ -18,13 +18,14 @@ pub struct IncidentRow {
     pub first_at: Time,
     /// The time of the last failure.
     pub last_at: Time,
-    /// The number of failures in the incident. These are tasks that exited with a failure or could
-    /// not start, and child processes of tasks that were killed for lack of memory.
+    /// The number of failures in the incident. A failure is counted when a task exits with an
+    /// error, or can't start. A failure is also counted when a task's child process is killed for
+    /// lack of memory.
     pub failures: u32,
     /// How many of the incident's failures were out-of-memory kills.
     pub oom_kills: u32,
-    /// Whether the incident is not over yet: the job should be running, and its last failure was
-    /// less than 15 minutes ago.
+    /// Whether the incident is still going on. True if the job is supposed to be running, and the
+    /// last failure was less than 15 minutes ago.
     pub ongoing: bool,
     /// The incident in one line, for example `restarted 14 times in 8 minutes; last: exit code 1`.
     pub summary: String,
@@ -38,9 +39,10 @@ pub struct IncidentRow {
     pub task: String,
     /// The job's version at the last failure.
     pub version: u64,
-    /// The last lines that the task wrote before the incident's last failure. Included only for the
-    /// newest incident in the status of a job.
+    /// The last lines that the task wrote before the incident's last failure. Only a job's status
+    /// includes these lines, and only for the job's newest incident.
     pub output_tail: String,
-    /// A suggested command that shows the task's output at the time of the last failure.
+    /// A suggested command for reading the logs. The command shows what the failed task wrote at
+    /// the time of the last failure.
     pub next_step: NextStep,
 }

@@ -43,8 +43,8 @@ pub struct JobRow {
     ///   `stopped`.
     pub state: JobState,
     /// The number of replicas that the job should have. For a system job, this is the number of
-    /// suitable nodes. For a workflow, it is the number of runs that have not ended, and for a
-    /// Mesos framework the number of its tasks that have not ended.
+    /// suitable nodes. For a workflow, this is the number of runs that have not ended. For a Mesos
+    /// framework, this is the number of tasks that have not ended.
     pub desired: u32,
     /// Replicas with all tasks running.
     pub running: u32,
@@ -53,25 +53,26 @@ pub struct JobRow {
     /// Replicas of a service that have exited with code 0, and are not restarted.
     #[serde(default)]
     pub exited: u32,
-    /// The number of replicas that have the job's current version, and are healthy or have exited
-    /// with code 0.
+    /// The number of up-to-date replicas. Such a replica has the job's current version. In
+    /// addition, it is either healthy or has exited with code 0.
     pub up_to_date: u32,
-    /// Replicas that failed, or were rescheduled after a failure and are not healthy yet.
+    /// The number of failing replicas. A replica counts if it has failed. A replica that was
+    /// rescheduled after a failure also counts, until it is healthy.
     pub failing: u32,
     /// The job's priority, from 1 (lowest) to 100.
     pub priority: u8,
     /// One line that says why some replicas are not ready. If there is no such reason, the line
     /// summarizes the job's recent failures. May be empty.
     pub message: String,
-    /// How often the job's replicas were restarted or rescheduled after a failure, since the job
-    /// was created.
+    /// How often a failure has caused one of the job's replicas to be restarted or rescheduled. The
+    /// count starts when the job is created.
     #[serde(default)]
     pub restarts: u64,
     /// The number of out-of-memory kills in the job's tasks since the job was created.
     #[serde(default)]
     pub oom_kills: u64,
-    /// A summary of the job's ongoing incident, which is a series of failures of its tasks. It is
-    /// no longer reported after 15 minutes without a failure.
+    /// A summary of the job's ongoing incident. An incident is a series of failures of the job's
+    /// tasks. The summary is absent once 15 minutes have passed without a failure.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub incident: Option<String>,
     /// The time when the job was first submitted.
@@ -121,7 +122,7 @@ pub struct JobStatus {
     /// The current version as a job file, without passwords.
     #[schema(value_type = Object)]
     pub spec: Value,
-    /// Whether the job was stopped with a request to purge it, so that it will be deleted once its
+    /// Whether the job is being purged. Such a job was stopped, and will be deleted once all of its
     /// allocations have ended.
     pub purged: bool,
     /// A row for each replica that the job should have, and for each allocation that is still
@@ -139,11 +140,12 @@ pub struct JobStatus {
     /// The job's ongoing anomalies: metrics that are currently outside their expected range.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub anomalies: Vec<AnomalyRow>,
-    /// The reason why the job has its number of replicas, if it is autoscaled.
+    /// The autoscaler's last decision, which explains the job's current number of replicas. Present
+    /// only if the job is autoscaled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub autoscale: Option<AutoscaleStatus>,
-    /// Whether there is a version to roll back to. That is an earlier version which was healthy,
-    /// and whose replicas would differ from those of the current version.
+    /// Whether there is a version to roll back to. Such a version is older than the current
+    /// version, and was healthy. Its replicas must also differ from those of the current version.
     #[serde(default)]
     pub can_roll_back: bool,
     /// The job's ports that are exposed through proxies, and how they are reached.
@@ -155,16 +157,16 @@ pub struct JobStatus {
     /// The schedules of a workflow, with the times when it runs next.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub schedules: Vec<ScheduleRow>,
-    /// For a job that was submitted through the Marathon-compatible API, the fields of its Marathon
-    /// app or pod definition that orch does not apply as they were sent.
+    /// The fields of the job's Marathon app or pod definition that orch does not apply exactly as
+    /// given. Present only if the job was submitted through the Marathon-compatible API.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unmet: Vec<String>,
-    /// The exact container images to which the image names in the job's current version were
-    /// resolved.
+    /// The exact container images that the job's current version uses. Each entry says which image
+    /// a name in the job file was resolved to.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub images: Vec<PinnedImage>,
-    /// The named volumes that the job's replicas use, with one row for the data of a volume on one
-    /// node. At most 20 rows are included.
+    /// The named volumes that the job's replicas use. A volume has one row for each node that holds
+    /// data of the volume. At most 20 rows are included.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<super::volume::JobVolume>,
     /// Warnings about what may not work as expected, for example a volume that is not kept.
@@ -174,18 +176,21 @@ pub struct JobStatus {
     /// image is missing. The job's general list `warnings` includes these too.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub start_warnings: Vec<String>,
-    /// A job on which this job depends, and which keeps it from starting until an operator acts.
+    /// Another job that blocks the start of this job. This job depends on the other job, and can't
+    /// start until an operator acts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub blocked_by: Option<BlockingJob>,
-    /// The jobs of the same project that are restarted after each update of this one.
+    /// The other jobs that orch restarts after each update of this job. They are in the same
+    /// project as this job.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub restarts_jobs: Vec<String>,
     /// The Mesos framework that launches the job's tasks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub framework: Option<FrameworkStatus>,
-    /// The last version that changed more than the job's number of replicas, resources, secrets,
-    /// variables or dependencies. For example, if version 3 was submitted and version 4 only scaled
-    /// the job, this is 3. Not set if it would be the current version.
+    /// The earlier version on which the current version is based. Since that earlier version, only
+    /// the job's number of replicas, resources, secrets, variables or dependencies have changed.
+    /// For example, if version 3 was submitted and version 4 only scaled the job, this is 3. Not
+    /// set if the current version itself changed anything else.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub derived_from: Option<u64>,
 }
@@ -198,26 +203,26 @@ pub struct PinnedImage {
     /// The image's digest in its registry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<String>,
-    /// If the image was built or loaded directly on nodes instead of pulled, its image IDs on those
-    /// nodes. At most 5 are listed.
+    /// The image's IDs on the nodes. Present only if the image was not pulled, but was built or
+    /// loaded directly on those nodes. At most 5 IDs are listed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub local_ids: Vec<String>,
-    /// If the image was pushed to the project's image store in the cluster, the digest of its
-    /// configuration (its OCI config), by platform.
+    /// The digest of the image's configuration (its OCI config) for each platform. The key is the
+    /// platform. Present only if the image was pushed to the project's image store in the cluster.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub pushed: BTreeMap<String, String>,
-    /// Whether the image's `HEALTHCHECK` is run.
+    /// Whether orch runs the health check that the image defines with `HEALTHCHECK`.
     pub checked: bool,
 }
 
-/// A job that keeps another job from starting until an operator acts. It is reported in the status
-/// of the waiting job. The waiting job depends on the blocking job, directly or through further
-/// jobs.
+/// A job that keeps another job from starting until an operator acts. The blocking job is reported
+/// in the status of the waiting job. The waiting job depends on the blocking job, directly or
+/// through further jobs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BlockingJob {
     /// The name of the blocking job, in the form that the command `orch status` accepts.
     pub job: String,
-    /// Whether the job exists.
+    /// Whether the blocking job exists.
     pub exists: bool,
     /// The problem of the blocking job, and the remedy.
     pub message: String,
@@ -229,12 +234,11 @@ pub struct BlockingJob {
 pub struct ExposedPort {
     /// The port's name.
     pub port: String,
-    /// Where the proxies accept traffic for this port. Each entry is a host name with a path, or a
-    /// port of the proxies, written as `port 10000`.
+    /// Where the proxies accept traffic for this port. An entry has one of two forms. It is either
+    /// a host name followed by a path, or a port on which the proxies listen, such as `port 10000`.
     pub places: Vec<String>,
-    /// The URLs at which the port is reached. Each key is a host name with a path under which the
-    /// port is exposed, and its value is the full URL. A URL is listed only while a proxy serves
-    /// it.
+    /// The URLs at which the port is reached. Each key is a host name followed by a path, and the
+    /// value is the corresponding full URL. A URL is listed only while a proxy serves that URL.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub urls: BTreeMap<String, String>,
     /// The names of the load balancer options that the job file sets for this port, for example
@@ -246,8 +250,8 @@ pub struct ExposedPort {
     /// port's load balancer options are listed too.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<String>,
-    /// The proxies that have not yet confirmed the job's last change. They are listed here only
-    /// while that change is a few seconds old.
+    /// The proxies that have not yet confirmed the job's last change. Proxies are listed here only
+    /// during the first few seconds after the change.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub awaited_proxies: Vec<String>,
 }
@@ -260,15 +264,16 @@ pub struct Unplaced {
     pub replicas: u32,
     /// Number of nodes that were checked.
     pub nodes: u32,
-    /// Whether a replica would fit on no node even if all were empty.
+    /// Whether a replica can never be placed on the current nodes, even if nothing else ran on
+    /// those nodes.
     pub never_fits: bool,
-    /// The reasons why nodes can't take a replica, each with the number of nodes to which it
-    /// applies. The most frequent reason comes first.
+    /// The reasons why nodes can't take a replica. Each entry has one reason, and the number of
+    /// nodes with that reason. The most frequent reason comes first.
     pub refusals: Vec<Refusal>,
     /// The explanation in one sentence.
     pub message: String,
-    /// A short explanation of why the replicas are not placed. It leaves out why the individual
-    /// nodes can't take them.
+    /// A short explanation of why the replicas are not placed. The explanation leaves out the
+    /// reasons of individual nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
 }
@@ -321,24 +326,26 @@ pub struct Failure {
 
 /// The response to a submission of job files. Several jobs of a project that are submitted together
 /// form a release. A release has a number, and can be undone as a whole. A submission can also name
-/// jobs to remove. The release stops those once the submitted jobs are up. Sometimes no release is
-/// possible, for example because the jobs are too large together. The server then submits the jobs
-/// one by one.
+/// jobs to remove. The release stops the jobs to remove once the submitted jobs are up. Sometimes
+/// no release is possible, for example because the combined size of the jobs is too large. The
+/// server then submits the jobs one by one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SubmitReply {
     /// The jobs, one per document of the job file, in order.
     pub jobs: Vec<SubmittedJob>,
-    /// The release that the submission has created in each project. No release is created for a
-    /// single job, if there is nothing left to do, or if the server submitted the jobs one by one.
+    /// The release that the submission has created in each project. No release is created in three
+    /// cases: the submission has only one job, there is nothing left to do, or the server submitted
+    /// the jobs one by one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub releases: Vec<super::release::SubmittedRelease>,
-    /// The jobs that the request asked to remove, and that were stopped immediately. This happens
-    /// if the server submitted the other jobs one by one instead of as a release.
+    /// The jobs that the server has stopped immediately, because the request asked to remove them.
+    /// Normally, a release stops such jobs later. The server stops them immediately only if the
+    /// submitted jobs did not form a release.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stopped: Vec<String>,
-    /// The jobs that an earlier release should have removed, but that still run because that
-    /// release ended before it had stopped them. This considers only earlier releases of the jobs
-    /// that are submitted now. Each entry is `PROJECT/JOB`.
+    /// The jobs that still run although an earlier release was meant to remove them. That release
+    /// ended before it could stop these jobs. An earlier release is considered only if it included
+    /// a job that the current request names. Each entry is `PROJECT/JOB`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub left_undone: Vec<String>,
 }
@@ -356,13 +363,12 @@ pub struct SubmittedJob {
     pub changed: bool,
     /// Warnings, for example that no node fits the job.
     pub warnings: Vec<String>,
-    /// The job's named volumes that are new to the cluster. Such a volume starts empty, unless its
-    /// node already has a volume of that name.
+    /// The job's named volumes that are new to the cluster. Such a volume starts empty, unless the
+    /// node already has a volume with the same name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub new_volumes: Vec<String>,
     /// The image names that now refer to a different image than before, for example because a tag
-    /// points to a newer image. Each entry has the form of a changed field, with the old and the
-    /// new value.
+    /// points to a newer image. Each entry has the old and the new value.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub image_changes: Vec<FieldChange>,
 }
@@ -378,9 +384,9 @@ pub struct JobChanged {
     pub version: u64,
     /// Whether anything changed.
     pub changed: bool,
-    /// Warnings about side effects of the change. They can concern the job's volumes, the other
-    /// jobs that were submitted together with it, or its migrations. A migration is a batch job
-    /// that must succeed before this job starts.
+    /// Warnings about side effects of the change. A warning can concern the job's volumes, the
+    /// job's migrations, or other jobs that were submitted together with this job. A migration is a
+    /// batch job that must succeed before this job starts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
@@ -417,21 +423,23 @@ pub struct JobVersionRow {
     /// Whether a rollback would return to this version if the request named no version.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_rollback_target: bool,
-    /// Warnings against rolling back to this version. Either the version was part of a release that
-    /// was undone, or its migration may not have run. A release is a submission of several jobs
-    /// together. A migration is a batch job that must succeed before this job starts.
+    /// Warnings against rolling back to this version. A warning says that the version was part of a
+    /// release that was undone, or that the version's migration may not have run. A release is a
+    /// submission of several jobs together. A migration is a batch job that must succeed before
+    /// this job starts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rollback_warnings: Vec<String>,
-    /// The Git commit from which the version was deployed. Set only if the cluster deployed the
-    /// version from a Git repository that it follows.
+    /// The Git commit from which the version was deployed. Set only if the cluster follows a Git
+    /// repository, and deployed this version from there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<CommitRow>,
-    /// The number of the earliest version that runs exactly the same replicas as this one. For
-    /// example, if version 4 only scaled version 3, this is 3 for version 4. Not set if no earlier
-    /// version runs the same replicas.
+    /// The earliest version whose replicas are configured exactly like the replicas of this
+    /// version. The number of replicas may differ. For example, if version 4 only scaled version 3,
+    /// then version 4 has the value 3. Not set if there is no such earlier version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub same_as: Option<u64>,
-    /// The version's deployment; absent for batch jobs, and after it has expired.
+    /// The deployment that rolled out this version. Absent for batch jobs. Also absent once the
+    /// record of the deployment has expired.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deployment: Option<VersionDeployment>,
     /// The changes since the previous version; empty for the oldest version kept.

@@ -69,7 +69,8 @@ pub struct ProjectsView {
 /// over a WebSocket.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ProjectView {
-    /// The project's state, its quota, and those of its jobs that have replicas without a node.
+    /// The project's status. It has the project's state, the quota, and the jobs whose replicas are
+    /// waiting for a node.
     pub status: ProjectStatus,
     /// The resource usage of the project's replicas.
     pub used: Used,
@@ -82,8 +83,9 @@ pub struct ProjectView {
 pub struct LiveQuery {
     /// The page of the web console whose data to send.
     pub view: ViewName,
-    /// If the page shows one job or run, the project of that job or run [default: default]. If the
-    /// page shows a list, the only project to include [default: all].
+    /// The project to show. For a page about one job or run, this is the project of that job or
+    /// run, and the default is the project `default`. For a page with a list, this limits the list
+    /// to one project, and the default is all projects.
     pub project: Option<String>,
     /// The name of the job, node or workflow run to show, if the view shows a single one.
     pub name: Option<String>,
@@ -94,9 +96,9 @@ pub struct LiveQuery {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum LiveMessage {
-    /// The complete data of the view. It is sent as the first message, and again if the client has
-    /// fallen behind. If the view can't be provided, this is an object whose field `problem` says
-    /// why.
+    /// The complete data of the view. The server sends the complete data as the first message, and
+    /// again if the client has fallen behind. If the server can't provide the view, the data is an
+    /// object with the field `problem`, which gives the reason.
     #[schema(value_type = Object)]
     Whole(Value),
     /// The changes since the last message, as a JSON merge patch (RFC 7396).
@@ -123,11 +125,11 @@ pub struct Overview {
     pub version: String,
     /// Whether the server is in contact with a leader; without one, nothing can be changed.
     pub led: bool,
-    /// The firing alerts, at most 50. The keys give their order: sorted by key, the most urgent
-    /// alert comes first. Empty if the caller lacks the permission read:alert.
+    /// The firing alerts, at most 50. Sort the entries by key to get the most urgent alert first.
+    /// Empty if the caller lacks the permission read:alert.
     pub alerts: BTreeMap<String, crate::alert::AlertRow>,
-    /// The problems that need attention. The keys give their order: sorted by key, the most urgent
-    /// problem comes first.
+    /// The problems that need attention. Sort the entries by key to get the most urgent problem
+    /// first.
     pub attention: BTreeMap<String, Attention>,
     /// The newest incidents of the last 24 hours, at most 50. An incident is a series of failures
     /// of one job's tasks.
@@ -187,7 +189,8 @@ pub struct Capacity {
     pub total: Resources,
     /// The resources that jobs have reserved.
     pub reserved: Resources,
-    /// The measured resource usage of the hosts, including processes that orch does not run.
+    /// The measured resource usage of the hosts. It includes the usage of processes that orch did
+    /// not start.
     pub used: Used,
 }
 
@@ -216,8 +219,8 @@ pub struct JobLine {
 /// over a WebSocket.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JobView {
-    /// The job's status, without the list of its allocations. The page's data has those in the
-    /// separate field `replicas`.
+    /// The job's status, without the list of allocations. The allocations are in the separate field
+    /// `replicas`.
     pub status: JobStatus,
     /// The job's replicas, by allocation ID. A replica without a node has the key `unplaced.INDEX`,
     /// where INDEX is its replica number.
@@ -263,8 +266,8 @@ pub struct NodeLine {
 /// over a WebSocket.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct NodeView {
-    /// The node's status, without the list of its allocations. The page's data has those in the
-    /// separate field `replicas`.
+    /// The node's status, without the list of allocations. The allocations are in the separate
+    /// field `replicas`.
     pub status: NodeStatus,
     /// The replicas on the node, by allocation.
     pub replicas: BTreeMap<String, AllocationRow>,
@@ -282,11 +285,11 @@ pub struct MapView {
     /// The replicas of each job. The outer key is `PROJECT/JOB`, and the inner key is the
     /// allocation ID.
     pub jobs: BTreeMap<String, BTreeMap<String, MapDot>>,
-    /// Whether replicas of the largest jobs are left out, because there are too many.
+    /// Whether the map is incomplete because there are too many replicas. If so, replicas of the
+    /// largest jobs are left out.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub truncated: bool,
-    /// The jobs, as `PROJECT/JOB`, that have an ongoing incident: their tasks have failed within
-    /// the last 15 minutes.
+    /// The jobs in which a task has failed within the last 15 minutes. Each entry is `PROJECT/JOB`.
     pub unstable: Vec<String>,
     /// Open connections between jobs.
     pub connections: Vec<MapConnection>,
@@ -360,8 +363,8 @@ pub struct RunsView {
     pub schedules: BTreeMap<String, ScheduleRow>,
 }
 
-/// A step of a workflow's run that waits for a person's approval, in the web console's list of
-/// runs.
+/// A step that waits for a person's approval. The step belongs to a run of a workflow, and is shown
+/// in the web console's list of runs.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct GateLine {
     /// The owning project.
@@ -379,14 +382,13 @@ pub struct GateLine {
 /// workflow. The server sends this data and its updates over a WebSocket.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct RunView {
-    /// The run's status, without the list of its steps. The page's data has those in the separate
-    /// field `steps`.
+    /// The run's status, without the list of steps. The steps are in the separate field `steps`.
     pub status: RunStatus,
     /// The run's steps, by their position in the job file. A step can run once for each combination
-    /// of values in a `matrix`. The page's data has those executions in the separate field `cells`.
+    /// of values in a `matrix`. Those executions are in the separate field `cells`.
     pub steps: BTreeMap<String, StepRow>,
     /// The cells of the run's steps, by step and cell number. A cell is the execution of a step for
-    /// one combination of its `matrix` values. At most 200 cells of each step are included,
-    /// preferring those that have not succeeded.
+    /// one combination of its `matrix` values. At most 200 cells of each step are included. If a
+    /// step has more, the cells that have not succeeded are chosen first.
     pub cells: BTreeMap<String, BTreeMap<String, CellRow>>,
 }

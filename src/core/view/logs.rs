@@ -49,18 +49,20 @@ pub struct JobLogs {
     pub project: Option<String>,
     /// Only this replica.
     pub index: Option<u32>,
-    /// Only replicas that run this version of the job. This includes the version's ended
-    /// allocations that the cluster still stores.
+    /// Only replicas that run this version of the job. Ended allocations of this version are
+    /// included, if the cluster still stores those allocations.
     pub version: Option<u64>,
     /// Whether to include ended allocations that were replaced, for example earlier runs of a batch
     /// job.
     pub all: bool,
-    /// Whether to keep the stream open and send new lines, also of replicas placed later.
+    /// Whether to keep the stream open and send new lines. The stream then also includes the lines
+    /// of replicas that are placed later.
     pub follow: bool,
-    /// Return only this many of the last lines of each replica [default: all].
+    /// The maximum number of lines to return for each replica. The newest lines are returned
+    /// [default: all].
     pub tail: Option<u32>,
-    /// Only lines since this time (RFC 3339). The logs of replicas that have ended since this time
-    /// are then included too, but not if the parameter `follow` is set.
+    /// Only lines since this time (RFC 3339). Unless the parameter `follow` is set, the result also
+    /// includes the logs of replicas that ended after this time.
     pub since: Option<String>,
     /// Only lines up to this time (RFC 3339).
     pub until: Option<String>,
@@ -80,8 +82,8 @@ pub struct JobLogs {
     /// The number of lines of context to include after each line that matches the filters `grep`
     /// and `where`.
     pub after: Option<u32>,
-    /// Also include the logs of replicas that have ended since this time (RFC 3339). Use it when
-    /// you reconnect, so that you don't miss replicas that ended while you were disconnected.
+    /// Also include the logs of replicas that ended after this time (RFC 3339). Use this parameter
+    /// when you reconnect, so that you don't miss replicas that ended while you were disconnected.
     pub ended_since: Option<String>,
 }
 
@@ -102,7 +104,8 @@ pub struct SearchLogs {
     pub allocation: Option<String>,
     /// Only tasks with this name.
     pub task: Option<String>,
-    /// Whether to keep the stream open and send new lines, also of replicas placed later.
+    /// Whether to keep the stream open and send new lines. The stream then also includes the lines
+    /// of replicas that are placed later.
     pub follow: bool,
     /// Only lines since this time, inclusive (RFC 3339 with nanoseconds).
     pub since: Option<String>,
