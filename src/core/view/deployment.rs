@@ -128,11 +128,11 @@ pub struct DeploymentWait {
     pub what: String,
     /// The time when the wait began.
     pub since: Time,
-    /// The time at which the wait reaches its time limit. Absent if it has no time limit.
+    /// The time at which the wait ends by itself. Absent if the wait has no such end.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<Time>,
-    /// What happens when the wait reaches its time limit, in words. Empty if the wait has no time
-    /// limit.
+    /// What happens when the wait ends by itself, in words, for example that a replica then counts
+    /// as healthy. Empty if the wait has no such end.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub then: String,
 }

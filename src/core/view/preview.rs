@@ -30,8 +30,9 @@ pub struct PreviewSettings {
     /// The maximum number of previews that exist at once [default: 10].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u32>,
-    /// The domain of the previews' host names. In a preview, a job's host name `www.example.org`
-    /// becomes `www-PROJECT.DOMAIN`, where PROJECT is the preview's project [default: localhost].
+    /// The domain of the previews' host names [default: localhost]. For example, with the domain
+    /// `pr.example.org`, a job's host name `www.example.org` becomes `www-PROJECT.pr.example.org`.
+    /// PROJECT stands for the name of the preview's project.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub domain: Option<String>,
     /// Whether scheduled workflows also run on their schedules in previews.
