@@ -100,8 +100,8 @@ pub struct PlannedRemoval {
     /// The job's name in its project.
     pub job: String,
     /// Whether this job would be stopped early, before the release's other jobs are up. That
-    /// happens if this job holds something that another job of the release needs, such as a port.
-    /// Normally, this job would be stopped only after the other jobs are up.
+    /// happens if this job was never up, or holds something that another job of the release needs,
+    /// such as a port. Normally, this job would be stopped only after the other jobs are up.
     pub early: bool,
     /// When the job would stop, and why, for example `would stop when the other jobs are up`.
     pub message: String,
@@ -188,8 +188,8 @@ pub struct ReleaseJobRow {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<u64>,
     /// The version of the job that the release deploys. If the release left the job's definition
-    /// unchanged or restored an earlier definition, the value is the version in which that
-    /// definition first appeared.
+    /// unchanged, or is an undo, the value is the earlier version with which that definition was
+    /// submitted.
     pub after: u64,
     /// The job's current version; absent if it was deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]

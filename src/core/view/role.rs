@@ -10,7 +10,7 @@ use super::time::Time;
 use crate::model::issuer::{AuthMethod, Issuer};
 
 /// A response that describes a role. A role is a named set of permissions. A binding grants the
-/// role to users, groups, tokens or others.
+/// role to a user, a group, an API token, a job or a Git source.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RoleRow {
     /// The role's name.
@@ -19,7 +19,8 @@ pub struct RoleRow {
     pub built_in: bool,
     /// The permissions of the role, for example `write:job:web-*`.
     pub rules: Vec<String>,
-    /// The bindings that grant this role to users, groups, tokens and others. The list has only the
+    /// The bindings that grant this role. Each names one holder: a user, a group, an API token, a
+    /// job or a source (a Git repository that the cluster deploys from). The list has only the
     /// bindings that the caller may see.
     pub bindings: Vec<BindingRow>,
 }

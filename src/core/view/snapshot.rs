@@ -47,8 +47,8 @@ pub struct SavedZkSummary {
     pub znodes: Option<u64>,
     /// ZooKeeper's checksum of all znodes, as `orch zk stat` shows it.
     pub digest: Option<String>,
-    /// A migration from ZooKeeper can make orch refuse ZooKeeper clients. This is the migration
-    /// that was doing so when the snapshot was saved. Null if there was none.
+    /// The migration from ZooKeeper that was keeping ZooKeeper clients from connecting to orch when
+    /// the snapshot was saved. Null if there was no such migration.
     pub migration: Option<SavedMigration>,
 }
 

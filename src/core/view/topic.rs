@@ -132,8 +132,10 @@ pub struct SubscriptionRow {
     pub acked: u64,
     /// The number of dead letters.
     pub dead: u64,
-    /// The seconds for which the oldest unacknowledged message has been due for delivery; 0 if no
-    /// message is due.
+    /// The age in seconds of the oldest message that is ready for delivery, or was delivered and is
+    /// not acknowledged yet; 0 if there is no such message. The age counts from when the message
+    /// was published, or from the end of the delay that its publisher asked for. Messages that are
+    /// currently delayed and dead letters do not count.
     pub oldest_seconds: u64,
 }
 

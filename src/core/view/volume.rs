@@ -273,8 +273,8 @@ pub struct VolumeReset {
     pub name: String,
     /// The nodes on which the volume's data was lost. The jobs no longer wait for that data.
     pub nodes: Vec<String>,
-    /// A warning that the jobs may not start with an empty volume. Present if other data of this
-    /// volume still exists, which the jobs may get instead.
+    /// A warning that the jobs may get other existing data of this volume, instead of an empty
+    /// volume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
