@@ -5,46 +5,53 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::time::Time;
 
-/// An API token in a list, without its secret.
+/// An API token, as the list of tokens returns it. The token's secret is not included.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TokenRow {
-    /// The token's name. Requests without a token use the one named `everybody`, if there is one.
+    /// The token's name. The name `everybody` is special: if a token of that name exists, its
+    /// permissions apply to all requests that carry no token.
     pub name: String,
-    /// The token's role: `viewer`, `operator`, `developer` or `admin`; absent: only `allow` counts.
+    /// The token's role: `viewer`, `operator`, `developer` or `admin`. Absent if the token was
+    /// created without a role, and was given only individual permissions such as `exec:job`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<String>,
     /// The only project where the token is valid; absent: the whole cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
-    /// Permissions beside those of the role, for example `exec:job`.
+    /// The permissions that the token has in addition to those of its role, for example `exec:job`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub allow: Vec<String>,
-    /// The projects of which the token's name is a member, with its role there.
+    /// The token's roles in projects. Each key is a project whose list of members has this token's
+    /// name. The value is the token's role in that project.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub member_of: std::collections::BTreeMap<String, String>,
-    /// The roles that the token has by bindings.
+    /// The roles that the token gets from role bindings, in addition to its own role. A binding
+    /// gives a role to a user, group, token or job.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub bindings: Vec<TokenBinding>,
     /// The time when the token was created.
     pub created_at: Time,
-    /// The token that created this one.
+    /// The name of the token that was used to create this token.
     pub created_by: String,
     /// The time when the token expires; absent: never.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<Time>,
     /// Whether the token has expired.
     pub expired: bool,
-    /// The user of a login's token, for example `user:sso/ann`.
+    /// The user whose login created this token, for example `user:sso/ann`. Absent if the token
+    /// does not come from a login.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
 }
 
-/// A role that a token has by a binding.
+/// A role that an API token has through a role binding. A role binding gives a role to a user,
+/// group, token or job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TokenBinding {
     /// The role.
     pub role: String,
-    /// The only project where the binding counts; absent: the whole cluster.
+    /// The only project in which the binding gives the role. Absent if it gives the role in the
+    /// whole cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
 }
@@ -53,7 +60,8 @@ pub struct TokenBinding {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TokenRequest {
-    /// The token's name; `everybody`: for requests without a token.
+    /// The token's name. The special name `everybody` creates the token whose permissions apply to
+    /// requests without any token.
     pub name: String,
     /// The token's role: `viewer`, `operator`, `developer` or `admin`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -61,7 +69,8 @@ pub struct TokenRequest {
     /// The only project where the token is valid.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
-    /// Permissions beside those of the role, for example `exec:job`.
+    /// The permissions that the token gets in addition to those of its role, for example
+    /// `exec:job`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub allow: Vec<String>,
     /// How long the token is valid, for example `90d`; absent: it never expires.
@@ -69,18 +78,20 @@ pub struct TokenRequest {
     pub ttl: Option<String>,
 }
 
-/// A new API token.
+/// The response to a request to create an API token. It has the new token and its secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TokenCreated {
-    /// The token.
+    /// The new token's name, role and other properties.
     pub token: TokenRow,
-    /// The token's secret, for `Authorization: Bearer`. Only this reply has it; absent for
-    /// `everybody`.
+    /// The token's secret, to send in the header `Authorization: Bearer`. It is returned only this
+    /// once. The special token `everybody` has no secret, because it applies to requests that carry
+    /// no token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<String>,
 }
 
-/// A request to create a join token.
+/// A request to create a join token. A join token is the secret with which a new host joins the
+/// cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct JoinTokenRequest {
@@ -97,10 +108,11 @@ pub struct JoinTokenRequest {
     pub rotate: bool,
 }
 
-/// A new join token.
+/// The response to a request to create a join token. A join token is the secret with which a new
+/// host joins the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct JoinTokenCreated {
-    /// The token, which only this reply has.
+    /// The join token itself. It is returned only this once.
     pub token: String,
     /// The role of the hosts that join with the token.
     pub role: String,
@@ -109,11 +121,12 @@ pub struct JoinTokenCreated {
     /// The number of hosts that can join with the token; absent: any number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub uses: Option<u32>,
-    /// gRPC addresses of the servers, for `--join`.
+    /// The gRPC addresses of the servers, to pass to `--join` on the host that joins.
     pub servers: Vec<String>,
 }
 
-/// A certificate authority of the cluster.
+/// A certificate authority of the cluster, as the API returns it. It issues the certificates with
+/// which servers, agents and proxies authenticate to each other.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AuthorityRow {
     /// The SHA-256 digest of the authority's certificate.
@@ -122,26 +135,29 @@ pub struct AuthorityRow {
     pub signs: bool,
     /// The time when the authority was created.
     pub created_at: Time,
-    /// The time until which a replaced authority is still trusted.
+    /// If a new authority has replaced this one, the time until which this one is still trusted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trusted_until: Option<Time>,
     /// The authority's certificate in PEM format.
     pub certificate: String,
 }
 
-/// A request to replace the certificate authority.
+/// A request to replace the cluster's certificate authority with a new one. The authority issues
+/// the certificates of servers, agents and proxies.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RotateRequest {
-    /// How long the current authority is still trusted; absent: 24 hours.
+    /// How long the old certificate authority is still trusted after the replacement. The default
+    /// is 24 hours.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keep: Option<String>,
 }
 
-/// The caller's identity and permissions.
+/// The response that reports the identity and the permissions of the API's caller.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Whoami {
-    /// The name of the token, `everybody` without one, or a subject such as `user:sso/ann`.
+    /// The caller's name. Usually this is the name of its API token. It is `everybody` if the
+    /// request had no token. For a logged-in user, it is for example `user:sso/ann`.
     pub name: String,
     /// The caller's role.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -149,31 +165,39 @@ pub struct Whoami {
     /// The only project where the caller's token is valid.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
-    /// The project for commands that name none; only for a caller without access to `default`.
+    /// The project to use when a command of the caller names no project. Normally, such a command
+    /// uses the project `default`. This field is present only if the caller has no access to
+    /// `default`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default_project: Option<String>,
     /// All permissions of the caller, for example `read:job`.
     pub permissions: Vec<String>,
-    /// The projects of which the caller is a member, with its role there.
+    /// The projects that list the caller as a member. Each key is a project, and its value is the
+    /// caller's role in that project.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub member_of: std::collections::BTreeMap<String, String>,
-    /// All permissions of the caller in each project of `member_of`.
+    /// All permissions of the caller in each project that lists the caller as a member. The key is
+    /// the project's name.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub permissions_in: std::collections::BTreeMap<String, Vec<String>>,
-    /// The user's groups, as subjects.
+    /// The groups to which the logged-in user belongs, for example `group:sso/ops`. Use this form
+    /// of the name to give a role to a group.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<String>,
-    /// The bindings that apply, for example `deployer to group:sso/ops in project shop`.
+    /// The role bindings that apply to the caller, each in words. A role binding gives a role to a
+    /// user, group, token or job. An example is `deployer to group:sso/ops in project shop`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub bindings: Vec<String>,
     /// When the token expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<Time>,
-    /// Whether the cluster checks tokens: not with `--insecure` and in `orch dev`.
+    /// Whether the cluster checks tokens. False if the cluster was started with `--insecure`. Also
+    /// false for the local development cluster of `orch dev`.
     pub secure: bool,
 }
 
-/// Parameters of the question whether the caller may do something.
+/// Parameters of a permission check. The check asks whether the caller may perform an action on a
+/// kind of object.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
@@ -185,12 +209,13 @@ pub struct CanQuery {
     /// The project of the object [default: the default project].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
-    /// The object's name [default: all of them].
+    /// The name of the object to check [default: all objects of that kind].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
 }
 
-/// Whether the caller may do something.
+/// The response to a permission check. It says whether the caller may perform the action that the
+/// request named.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CanReply {
     /// Whether the action is allowed.
@@ -201,10 +226,11 @@ pub struct CanReply {
     pub reason: String,
 }
 
-/// A session of a browser.
+/// The response to a login from a browser. The credential of the new session has two halves. One
+/// half is set as a cookie, and the other half is in this response.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SessionOpened {
-    /// One half of the session, for the header `Orch-Session` of later requests. The cookie has the other;
-    /// neither is of use alone.
+    /// The half of the session's credential that later requests must send in the header
+    /// `Orch-Session`. The other half is in the cookie, and a request needs both.
     pub session: String,
 }

@@ -5,44 +5,51 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::time::Time;
 
-/// The requests to a job in the access logs of all proxies.
+/// Parameters for reading the access log of a job. This log lists the requests that proxies have
+/// handled for the job. Proxies are the cluster's load balancers.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ReadAccessLog {
     /// The project [default: default].
     pub project: Option<String>,
-    /// Only requests to this replica.
+    /// Only requests to the replica with this number.
     pub index: Option<u32>,
     /// Whether to keep the stream open and send new lines.
     pub follow: bool,
-    /// Only the last lines of each proxy, this many [default: all].
+    /// Return only this many of the last lines of each proxy's log [default: all].
     pub tail: Option<u32>,
     /// Only lines since this time (RFC 3339).
     pub since: Option<String>,
     /// Only lines up to this time (RFC 3339).
     pub until: Option<String>,
-    /// Only lines that match this regular expression; `tail` counts only these.
+    /// Only lines that match this regular expression. The line limit `tail` then counts only
+    /// matching lines.
     pub grep: Option<String>,
-    /// Whether to ignore case in `grep`.
+    /// Whether the regular expression in the parameter `grep` ignores case.
     pub ignore_case: bool,
     /// Only lines whose fields meet these conditions, with commas between them, for example
     /// `status>=500,method!=GET`. Operators: `=`, `!=`, `<`, `<=`, `>`, `>=`.
     pub r#where: Option<String>,
-    /// The last `offset` of each proxy, to resume after a disconnect, for example `p1=512,p2=0`.
+    /// Where to resume reading after a disconnect, for example `p1=512,p2=0`. Each pair has a
+    /// proxy's name and a position in that proxy's log. Take the position from the field `offset`
+    /// of the last line that you received from the proxy.
     pub after: Option<String>,
 }
 
-/// A line of an access log, a notice, an error, or only the position of a followed stream.
+/// One message of a stream of access logs. It has a log line, a notice or an error. If the client
+/// has set the parameter `follow`, a message can also have only a position. That position says how
+/// far a proxy's log has been read.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub struct AccessLogLine {
     /// The time when the request ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<Time>,
-    /// The proxy.
+    /// The name of the proxy whose log the message is about.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub proxy: String,
-    /// The position after this line in its proxy's log, for `?after=`.
+    /// The position in the proxy's log at which this line ends. To resume reading from here, pass
+    /// the position in the parameter `after`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub offset: Option<u64>,
     /// The line as the proxy wrote it: a JSON object.

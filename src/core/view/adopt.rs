@@ -5,34 +5,39 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// A request to create a job that adopts running containers.
+/// A request to create a job from containers that Mesos has started. The containers keep running,
+/// and become the job's replicas. This is called adoption.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AdoptRequest {
-    /// A job file in YAML with this one job.
+    /// The text of a job file in YAML. It must describe exactly one job, the one to create.
     pub file: String,
-    /// The containers to adopt; at most as many as the job has replicas.
+    /// The containers to adopt. Their number must not exceed the job's number of replicas.
     pub tasks: Vec<AdoptTask>,
     /// Whether to only return what would be adopted, and change nothing.
     #[serde(default)]
     pub dry_run: bool,
 }
 
-/// A Mesos task that runs as a container.
+/// A Mesos task that a request asks to adopt. An adopted container keeps running, and becomes a
+/// replica of a new job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AdoptTask {
     /// The task's ID, which the container has as the label `MESOS_TASK_ID`.
     pub task_id: String,
-    /// The task's Mesos host: the name, address or host name of a node.
+    /// The host on which Mesos runs the task. It must be a node of orch, given by its node name,
+    /// address or host name.
     pub host: String,
-    /// The task's host ports, in the order of the job's ports; ports published by the container
-    /// take precedence.
+    /// The host ports that Mesos gave the task. List them in the same order as the ports in the job
+    /// file. The container may already publish one of the job's ports on the host. For such a port,
+    /// orch keeps the published host port, and ignores the number given here.
     #[serde(default)]
     pub ports: Vec<u16>,
 }
 
-/// The result of an adoption.
+/// The response to a request to adopt Mesos containers. An adopted container keeps running, and
+/// becomes a replica of a new job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AdoptReply {
     /// The owning project.
@@ -47,7 +52,8 @@ pub struct AdoptReply {
     pub refused: Vec<RefusedTask>,
 }
 
-/// An adopted container.
+/// A container that was adopted, in the response to a request to adopt Mesos containers. An adopted
+/// container keeps running, and becomes a replica of a new job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AdoptedTask {
     /// The container's Mesos task ID.
@@ -62,7 +68,8 @@ pub struct AdoptedTask {
     pub ports: BTreeMap<String, u16>,
 }
 
-/// A task that can't be adopted.
+/// A Mesos task that can't be adopted, in the response to a request to adopt Mesos containers. An
+/// adopted container keeps running, and becomes a replica of a new job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RefusedTask {
     /// The task's ID in Mesos.

@@ -7,7 +7,8 @@ use super::open_enum::open_enum;
 use super::project::Hours;
 use super::time::Time;
 
-/// Parameters of a request for advice.
+/// Parameters of a request for advice on resources. From measured usage, orch recommends how much
+/// CPU and memory jobs should reserve.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -16,63 +17,83 @@ pub struct AdviceQuery {
     pub project: Option<String>,
     /// Only this job.
     pub job: Option<String>,
-    /// How far back the use of jobs counts, 5m to 30d [default: 8d].
+    /// How far back the measured resource usage of jobs is considered, from 5m to 30d
+    /// [default: 8d].
     pub history: Option<String>,
-    /// The shortest history that advice may rest on [default: 1d, or `history` if that is shorter].
+    /// A job gets advice only if its usage has been measured for at least this long. The default is
+    /// 1d, but never more than the parameter `history`, which sets how far back measurements are
+    /// read.
     pub min_history: Option<String>,
 }
 
-/// Advice from past use.
+/// The response to a request for advice on resources. From measured usage, orch recommends how much
+/// CPU and memory jobs should reserve. The advice also forecasts when quotas or the cluster will be
+/// full.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 pub struct AdviceReport {
     /// The result in one sentence.
     pub summary: String,
-    /// The findings, ordered by project and job.
+    /// The findings, ordered by project and job. A finding is, for example, that a task reserves
+    /// much more memory than it uses.
     pub advice: Vec<AdviceRow>,
-    /// The changes that follow from the advice, one for each job.
+    /// The recommended changes of CPU and memory, one for each job.
     pub changes: Vec<AdvisedChange>,
-    /// The money that the changes save in 30 days; negative if they cost more; none without prices.
+    /// The money that the advised changes would save in 30 days; negative if they would cost more.
+    /// Null if no prices are set in the cluster's variable `orch/prices`.
     pub monthly_saving: Option<f64>,
-    /// The unit of money.
+    /// The currency of the amounts of money, for example `EUR`.
     pub currency: String,
-    /// The reasons why measurements are missing. No reservation is lowered then.
+    /// The reasons why some measurements of resource usage are missing. While measurements are
+    /// missing, orch recommends no smaller reservations.
     pub gaps: Vec<String>,
 }
 
-/// One finding.
+/// One finding in a report of advice on resources. From measured usage, orch recommends how much
+/// CPU and memory jobs should reserve. For example, a task may reserve more memory than it uses.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 pub struct AdviceRow {
     /// The kind of the finding.
     pub kind: AdviceKind,
-    /// The project that the finding is about; none for the cluster.
+    /// The project that the finding is about. Null if it is about the whole cluster.
     pub project: Option<String>,
-    /// The job that the finding is about; none for a quota or the cluster.
+    /// The job that the finding is about. Null if it is about a project's quota or the whole
+    /// cluster.
     pub job: Option<String>,
-    /// The task that the finding is about; none unless it is about one task.
+    /// The task that the finding is about. Null if it is not about a single task.
     pub task: Option<String>,
     /// The resource that the finding is about: `cpu`, `memory` or `gpu`.
     pub resource: Option<String>,
     /// The finding as a sentence.
     pub message: String,
-    /// The days of measurements that the finding rests on, without gaps.
+    /// The number of days of measurements on which the finding is based. Times without measurements
+    /// are not counted.
     pub days: f64,
     /// The current reservation, in cores, bytes or GPUs.
     pub current: Option<f64>,
-    /// The recommended reservation.
+    /// The recommended reservation, in cores, bytes or GPUs.
     pub recommended: Option<f64>,
-    /// The number of measured windows of 5 minutes.
+    /// The number of 5-minute intervals for which usage was measured.
     pub windows: Option<u64>,
-    /// The number of measured windows in which a replica used more than the recommended
+    /// The number of measured 5-minute intervals in which a replica used more than the recommended
     /// reservation.
     pub exceeded: Option<u64>,
-    /// Money saved in 30 days by all replicas; for an idle job, by stopping it.
+    /// The money that you would save in 30 days if you followed the advice, summed over all
+    /// replicas of the job. For an idle job, this is the money that you would save if you stopped
+    /// the job.
     pub monthly_saving: Option<f64>,
-    /// Days until the limit, quota or capacity is reached.
+    /// The predicted number of days until a limit is reached. Depending on the finding, that limit
+    /// is the task's memory limit, the project's quota or the cluster's capacity.
     pub days_left: Option<f64>,
 }
 
 open_enum! {
-    /// What a row of advice has found.
+    /// The kind of a finding in the advice on CPU and memory. `too_large`: a task reserves much
+    /// more than it uses. `too_small`: a task reserves less than it uses. `throttled`: the task's
+    /// CPU limit often slows it down. `oom_killed`: the task was killed at its memory limit.
+    /// `at_limit`: the task's memory is often close to the limit. `memory_growing`: the task's
+    /// memory will reach the limit. `idle`: a service does almost nothing. `quota_full`,
+    /// `cluster_full`: reservations will reach a project's quota or the cluster's capacity.
+    /// `too_little_history`: there are too few measurements for advice.
     AdviceKind {
         TooLarge = "too_large",
         TooSmall = "too_small",
@@ -87,31 +108,35 @@ open_enum! {
     }
 }
 
-/// The advised change of one job.
+/// A recommended change of one job's CPU and memory, in a report of advice on resources. From
+/// measured usage, orch recommends how much CPU and memory jobs should reserve.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct AdvisedChange {
     /// The owning project.
     pub project: String,
     /// The job's name.
     pub job: String,
-    /// The body for `PUT /v1/jobs/{name}/resources`.
+    /// The request body to send to `PUT /v1/jobs/{name}/resources` to apply the change.
     pub request: ResizeRequest,
 }
 
-/// New CPU and memory for tasks of a job.
+/// A request to change the CPU and memory of a job's tasks. It sets their reservations and limits.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ResizeRequest {
-    /// The version that the job must be at; otherwise the request is refused.
+    /// The version that you expect the job to have. The request is refused if the job's current
+    /// version is another one.
     pub if_version: u64,
-    /// The time at which the job must have been created; otherwise the request is refused. Versions
-    /// begin again after a purge.
+    /// The creation time that you expect the job to have. The request is refused if the job was
+    /// created at another time. This detects that the job was deleted and created again, which
+    /// restarts its version numbers.
     pub if_created_at: Option<Time>,
     /// The tasks that change.
     pub tasks: Vec<TaskResize>,
 }
 
-/// New values of one task; absent ones stay.
+/// The new CPU and memory of one task, in a request to resize a job. A value that is absent is not
+/// changed.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TaskResize {
@@ -127,7 +152,7 @@ pub struct TaskResize {
     pub memory_limit: Option<u64>,
 }
 
-/// The time over which projects are compared.
+/// Parameters of a request to compare the resource usage and costs of projects.
 #[derive(Debug, Clone, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -136,36 +161,41 @@ pub struct ComparisonQuery {
     pub days: Option<u32>,
 }
 
-/// Projects side by side.
+/// The response to a request to compare the resource usage and costs of projects.
 #[derive(Debug, Clone, Serialize, ToSchema)]
 pub struct ProjectComparison {
     /// The projects, ordered by name.
     pub projects: Vec<ComparedProject>,
-    /// The unit of money.
+    /// The currency of the costs, for example `EUR`.
     pub currency: String,
     /// The reasons why measurements are missing.
     pub gaps: Vec<String>,
 }
 
-/// Use, waste, cost and trend of a project.
+/// One project in a comparison of projects. It reports the resources that the project reserved and
+/// used, their cost, and the trend of the usage.
 #[derive(Debug, Clone, Serialize, ToSchema)]
 pub struct ComparedProject {
     /// The project.
     pub project: String,
     /// The number of days with measurements.
     pub days: f64,
-    /// The reserved and used resources of the whole time, and their cost.
+    /// The resources that the project reserved and used over all compared days, and their cost.
     pub total: Hours,
-    /// The reserved and used resources and their cost for each 24 hours, oldest first.
+    /// One entry for each period of 24 hours, oldest first. An entry has the resources that the
+    /// project reserved and used in that period, and the cost of those resources.
     pub daily: Vec<Hours>,
     /// The core hours that were reserved and not used.
     pub core_hours_wasted: f64,
     /// The GiB hours of memory that were reserved and not used.
     pub memory_gib_hours_wasted: f64,
-    /// The price of the wasted CPU and memory; none without prices.
+    /// The price of the CPU and memory that were reserved and not used. Null if no prices are set
+    /// in the cluster's variable `orch/prices`.
     pub cost_wasted: Option<f64>,
-    /// Steady change of used CPU per week, in percent of its mean; none with less than 4 days.
+    /// The trend of the project's CPU usage: its change per week, in percent of the mean usage.
+    /// Null if fewer than 4 days were measured.
     pub cpu_trend_percent: Option<f64>,
-    /// Steady change of used memory per week, in percent of its mean; none with less than 4 days.
+    /// The trend of the project's memory usage: its change per week, in percent of the mean usage.
+    /// Null if fewer than 4 days were measured.
     pub memory_trend_percent: Option<f64>,
 }

@@ -10,39 +10,47 @@ use crate::open_enum::open_enum;
 use crate::query::ConsistencyChoice;
 use crate::time::Time;
 
-/// An alert.
+/// An alert, as the API returns it. Alerts are raised by orch's built-in rules, or by rules in
+/// Prometheus rule files. A test of a rule file against past metrics returns such rows too.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AlertRow {
     /// The name of the alert's rule.
     pub name: String,
-    /// The project that sees the alert; null: it concerns the cluster.
+    /// The project to which the alert belongs. Null if the alert concerns the cluster as a whole.
     pub project: Option<String>,
     /// The identifier of the alert within its project.
     pub fingerprint: String,
-    /// The alert's state; `resolved` occurs only in a test.
+    /// The alert's state. `resolved` occurs only in the result of testing a rule file against past
+    /// metrics.
     pub state: AlertState,
-    /// The label `severity`.
+    /// The value of the alert's label `severity`, for example `warning`.
     pub severity: String,
-    /// The annotation `summary`, `description` or `message`, or else the alert's labels.
+    /// A short text about the alert. It is taken from the annotation `summary`, `description` or
+    /// `message`, in this order of preference. Without these annotations, it lists the alert's
+    /// labels.
     pub summary: String,
     /// The alert's labels.
     pub labels: BTreeMap<String, String>,
-    /// The alert's annotations, as of its last change of state. Built-in rules say what to do in
-    /// `action` and `command`.
+    /// The annotations that the alert had when its state last changed. For a built-in rule, the
+    /// annotations `action` and `command` say what to do about the alert.
     pub annotations: BTreeMap<String, String>,
-    /// The value at the alert's last change of state; empty for a built-in rule.
+    /// The value of the rule's PromQL expression at the alert's last change of state. Empty for a
+    /// built-in rule.
     pub value: String,
     /// The file of the alert's rule; empty for a built-in rule.
     pub file: String,
     /// The time since which the alert's condition holds.
     pub active_since: Time,
-    /// The time since which the alert fires; null while it is pending.
+    /// The time when the alert started to fire. Null while the alert is still pending.
     pub firing_since: Option<Time>,
-    /// The time when the alert would have ended; only in a test.
+    /// Set only when a rule file is tested against past metrics. In such a test, this is the time
+    /// when the alert would have ended.
     pub resolved_at: Option<Time>,
-    /// The silence that holds back the alert's notifications.
+    /// The ID of the silence that matches the alert, if there is one. A silence mutes the
+    /// notifications of matching alerts for some time.
     pub silence: Option<u64>,
-    /// The reason why the alert's notifications are held back; empty if they are not.
+    /// The reason why no notifications are sent for the alert at present, for example that the
+    /// alert is silenced. Empty if nothing holds the notifications back.
     pub suppressed: String,
 }
 
@@ -77,12 +85,16 @@ impl From<&Alert> for AlertRow {
 }
 
 open_enum! {
-    /// The state of an alert.
+    /// The state of an alert. `pending`: the alert's condition holds, but not yet for long enough
+    /// to fire. `firing`: the condition has held for long enough. `resolved`: the alert has ended.
+    /// This last state is reported only when a rule file is tested against past metrics.
     AlertState {
-        /// Its condition holds, but not yet for long enough.
+        /// The alert's condition is true, but has not yet been true for long enough. So the alert
+        /// does not fire yet.
         Pending = "pending",
         Firing = "firing",
-        /// It has ended. Only a test of rules reports this.
+        /// The alert has ended. This is reported only when a rule file is tested against past
+        /// metrics.
         Resolved = "resolved",
     }
 }
@@ -96,22 +108,25 @@ pub fn severity_rank(severity: &str) -> u8 {
     }
 }
 
-/// A built-in rule, or one of a file.
+/// A rule in the list of alert rules. It is either built into orch, or an alerting or recording
+/// rule from a Prometheus rule file.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AlertRuleRow {
-    /// The name of the rule's alerts, or of the series that it records.
+    /// The name of the alerts that the rule raises. For a recording rule, the name of the metric
+    /// series that it records.
     pub name: String,
-    /// The project of the rule's file; null for the cluster's rules and built-in ones.
+    /// The project that owns the rule's file. Null if the file belongs to the whole cluster, or if
+    /// the rule is built into orch.
     pub project: Option<String>,
     /// The rule's type: `builtin`, `alerting` or `recording`.
     pub r#type: String,
     /// The rule's file; empty for a built-in rule.
     pub file: String,
-    /// The rule's group; empty for a built-in rule.
+    /// The name of the rule's group in its Prometheus rule file. Empty for a built-in rule.
     pub group: String,
     /// The rule's PromQL expression; for a built-in rule, its condition in words.
     pub expr: String,
-    /// How long the condition must hold, for example `5m`.
+    /// How long the rule's condition must hold before its alert fires, for example `5m`.
     pub r#for: String,
     /// The labels that the rule sets.
     pub labels: BTreeMap<String, String>,
@@ -119,54 +134,65 @@ pub struct AlertRuleRow {
     pub state: AlertRuleState,
     /// The rule's health: `ok`, `err`, or `unknown` before its first evaluation.
     pub health: String,
-    /// The reason why the rule fails; empty if it does not.
+    /// The reason why the evaluation of the rule fails. Empty if it does not fail.
     pub last_error: String,
     /// The number of the rule's pending and firing alerts.
     pub alerts: u64,
 }
 
 open_enum! {
-    /// The state of an alert rule or a recording rule.
+    /// The state of an alert rule or a Prometheus recording rule. `inactive`: the rule has no
+    /// alerts. `pending`: the rule has alerts, but none fires yet. `firing`: one of its alerts
+    /// fires. `recording`: the rule records a metric, and raises no alerts. `disabled`: the rule is
+    /// built in, and is switched off.
     AlertRuleState {
-        /// It has no alerts.
+        /// The rule has no pending or firing alerts at present.
         Inactive = "inactive",
-        /// It has alerts, and none of them fires.
+        /// The rule has only pending alerts. Their condition is true, but has not yet been true for
+        /// long enough to fire.
         Pending = "pending",
         Firing = "firing",
-        /// It is a recording rule.
+        /// The rule records a metric series, and raises no alerts.
         Recording = "recording",
-        /// It is a built-in rule that is switched off.
+        /// The rule is built into orch, and is switched off.
         Disabled = "disabled",
     }
 }
 
-/// A rule file that was stored or tested.
+/// The response to a request to store or test a Prometheus rule file. A test evaluates the file's
+/// rules against past metrics, to show which alerts would have fired.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RuleFileReport {
     /// The file's name.
     pub file: String,
-    /// The file's project; null: its rules see the whole cluster.
+    /// The project to which the file belongs. Null if the file belongs to the cluster. The rules of
+    /// such a file see the metrics of the whole cluster.
     pub project: Option<String>,
     /// The number of rules in the file.
     pub rules: u64,
-    /// Warnings about the file, for example about metrics that have no series.
+    /// Warnings about the file, for example that a rule reads a metric for which there is no data.
     pub warnings: Vec<String>,
-    /// The alerts that would have fired; only in a test.
+    /// The alerts that would have fired in the tested period. Filled only when the file is tested,
+    /// not when it is stored.
     pub alerts: Vec<AlertRow>,
-    /// The number of further alerts that are not listed; only in a test.
+    /// The number of alerts that would have fired in the tested period, but that this response does
+    /// not list. Counted only when the file is tested.
     pub more: u64,
-    /// The reasons why rules fail; only in a test.
+    /// The reasons why rules of the file could not be evaluated. Filled only when the file is
+    /// tested, not when it is stored.
     pub errors: Vec<String>,
 }
 
-/// A list of alerts or rules.
+/// Parameters for listing alerts, or the rules that raise alerts.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ListAlerts {
-    /// Only this project [default: all, and the cluster's own].
+    /// Only the alerts or rules of this project [default: those of all projects, and those of the
+    /// cluster itself].
     pub project: Option<String>,
-    /// Only the rules, or the file, of this name.
+    /// Only results for this name. It can be the name of a rule, or the name of a Prometheus rule
+    /// file.
     pub name: Option<String>,
     /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
@@ -176,23 +202,28 @@ pub struct ListAlerts {
     pub cursor: Option<String>,
 }
 
-/// The owner of a rule.
+/// Parameters of a request that changes alert rules. They select the project to which the rules
+/// belong.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct RuleOwnerQuery {
-    /// The project [default: the whole cluster, or the caller's only project].
+    /// The project to which the rules belong. If the caller is limited to one project, the default
+    /// is that project. For other callers, the rules belong to the whole cluster by default.
     pub project: Option<String>,
 }
 
-/// A test of a rule file.
+/// Parameters for testing a rule file: its rules are evaluated against past metrics, to show which
+/// alerts would have fired.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct RuleTestQuery {
-    /// The project [default: the whole cluster, or the caller's only project].
+    /// The project to which the rules belong. If the caller is limited to one project, the default
+    /// is that project. For other callers, the rules belong to the whole cluster by default.
     pub project: Option<String>,
-    /// The start of the tested time, in RFC 3339 [default: a day ago].
+    /// The start of the past period against which the rules are tested, in RFC 3339 [default: a day
+    /// ago].
     #[param(value_type = Option<String>)]
     pub since: Option<Time>,
 }

@@ -10,7 +10,8 @@ use super::time::Time;
 use crate::model::allocation::{AllocStatus, TaskPhase};
 use crate::open_enum::open_enum;
 
-/// An allocation, or an unplaced replica (without ID and node).
+/// A row in a list of allocations. An allocation is one placement of a job's replica on a node. A
+/// replica that has no node yet also gets a row, without an ID and a node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct AllocationRow {
     /// The owning project.
@@ -21,10 +22,12 @@ pub struct AllocationRow {
     pub index: u32,
     /// The allocation's ID, for example `a17`; absent if the replica is not placed.
     pub id: Option<String>,
-    /// The allocation's task ID, if a Mesos framework has launched it.
+    /// The allocation's Mesos task ID. Present only if a Mesos framework has launched the
+    /// allocation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mesos_task_id: Option<String>,
-    /// The ID that the container had in Mesos, if it was adopted.
+    /// The ID that the allocation's container had as a task in Mesos. Present only for an adopted
+    /// container, which Mesos started and orch then took over without a restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub adopted_task_id: Option<String>,
     /// The node; absent if the replica is not placed.
@@ -38,52 +41,68 @@ pub struct AllocationRow {
     /// Whether the allocation receives traffic.
     #[serde(default)]
     pub ready: bool,
-    /// Whether the allocation has failed and will not be rescheduled.
+    /// Whether orch has given up on the replica: this allocation has failed, and orch will not try
+    /// to place the replica again.
     #[serde(default)]
     pub gave_up: bool,
-    /// The reason why the allocation moves to another node once its replacement is ready; absent if
-    /// it does not.
+    /// The reason why the replica is being moved to another node. This allocation keeps running
+    /// until the new allocation on the other node is ready. Absent if the replica is not being
+    /// moved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moving: Option<String>,
-    /// The latest check results; empty before the first ones, and without checks.
+    /// The latest results of the allocation's health and readiness checks. Empty if the job has no
+    /// checks, or if the checks have no results yet.
     #[serde(default)]
     pub checks: Vec<CheckRow>,
     /// The container ID of the allocation's first task, or `pid:N` for a process.
     pub container_id: Option<String>,
-    /// The host port of each named port; the container's, if it is only on cluster networks.
+    /// The port numbers at which the allocation is reached, by the port's name in the job file.
+    /// Usually these are ports of the node. If the allocation is attached only to cluster networks
+    /// (overlay networks across nodes), the numbers are those of the ports inside the container.
     pub ports: BTreeMap<String, u16>,
     /// The node's address, at which the allocation's ports are published.
     pub address: Option<String>,
-    /// The allocation's own address on cluster networks.
+    /// The allocation's own IP address on cluster networks, which are overlay networks across
+    /// nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network_address: Option<String>,
-    /// The addresses of ports that are reached at another one than the node's, by name.
+    /// The addresses of those ports that are not reached at the node's address. Each key is a
+    /// port's name, and its value is the address at which that port is reached.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub port_addresses: BTreeMap<String, String>,
     /// The total restarts of all tasks of the allocation.
     pub restarts: u32,
-    /// Restarts and reschedules of the allocation's replica in this version; absent if the same as
-    /// `restarts`, and once the allocation has ended.
+    /// How often the replica was restarted or rescheduled while it ran this version of the job. The
+    /// count includes the replica's earlier allocations. Absent if the count equals this
+    /// allocation's own number of restarts, or if this allocation has ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replica_restarts: Option<u32>,
-    /// The time when the last of the allocation's tasks started; absent until all have.
+    /// The latest start time among the allocation's tasks. Absent until all of the tasks have
+    /// started.
     pub started_at: Option<Time>,
     /// The time when the allocation was placed.
     pub created_at: Option<Time>,
-    /// The allocation's current activity or error, or why it is not placed; may be empty.
+    /// The allocation's current activity or error, in words. If the replica has no node yet, the
+    /// text says why. May be empty.
     pub message: String,
-    /// A stable code for `message`, if it has one.
+    /// A stable, machine-readable code for the allocation's current activity or error, or for why
+    /// it is not placed. The field `message` says the same in words. Not every message has a code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
 }
 
 open_enum! {
-    /// The state of an allocation.
+    /// The state of an allocation. `pending`: the replica has no node yet, or the node has not yet
+    /// reported on the allocation. `starting`: the tasks are being started, or wait for a restart.
+    /// `running`: all tasks run. `stopping`: the allocation was asked to stop, but still runs.
+    /// `stopped`: the allocation was asked to stop, and has ended. `complete`: all tasks of a batch
+    /// job's replica exited with code 0. `failed`: the allocation has used up its restart attempts.
+    /// `lost`: the allocation's node is lost.
     AllocationState {
         Pending = "pending",
         Starting = "starting",
         Running = "running",
-        /// It has the order to stop, and has not ended yet.
+        /// The allocation was asked to stop, and has not ended yet.
         Stopping = "stopping",
         Stopped = "stopped",
         Complete = "complete",
@@ -106,25 +125,27 @@ impl From<AllocStatus> for AllocationState {
     }
 }
 
-/// The details of an allocation.
+/// The response with the details of one allocation. An allocation is one placement of a job's
+/// replica on a node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct AllocationStatus {
-    /// The allocation's row in the list of allocations.
+    /// The allocation's summary, with the same fields as in the list of allocations.
     #[serde(flatten)]
     pub row: AllocationRow,
     /// The allocation's tasks, in the order of the job file.
     pub tasks: Vec<TaskRow>,
     /// The resources that the allocation reserves on its node.
     pub reserved: Resources,
-    /// The numbers of the allocation's GPUs.
+    /// The device numbers of the node's GPUs that are assigned to the allocation.
     pub gpus: Vec<u32>,
     /// The reason why the allocation is being stopped; absent if it is not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop_reason: Option<String>,
-    /// The allocation that this one replaced.
+    /// The ID of the replica's earlier allocation, which this allocation replaced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous: Option<String>,
-    /// The number of consecutive failed allocations of the same replica before this one.
+    /// How many allocations of the same replica have failed in a row, directly before this
+    /// allocation.
     pub failures: u32,
     /// The time of the last change of the allocation's state.
     pub changed_at: Time,
@@ -134,7 +155,8 @@ pub struct AllocationStatus {
     pub notes: Vec<NoteRow>,
 }
 
-/// One task of an allocation.
+/// The status of one task of an allocation. A task is a container or a process. An allocation is
+/// one placement of a job's replica on a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TaskRow {
     /// The task's name in the job.
@@ -147,11 +169,11 @@ pub struct TaskRow {
     pub started_at: Option<Time>,
     /// The time of the task's last exit.
     pub finished_at: Option<Time>,
-    /// The exit code of the last run; 128 + N for signal N.
+    /// The exit code with which the task last exited. It is 128 + N if signal N ended the task.
     pub exit_code: Option<i32>,
     /// Whether the task was killed because it ran out of memory.
     pub oom_killed: bool,
-    /// The number of the task's restarts since it was placed.
+    /// How often the task was restarted in this allocation.
     pub restarts: u32,
     /// The last error; may be empty.
     pub error: String,
@@ -160,7 +182,10 @@ pub struct TaskRow {
 }
 
 open_enum! {
-    /// The state of one task of an allocation.
+    /// The state of one task of an allocation. `pending`: nothing was done yet to start the task.
+    /// `pulling`: the task's image is being pulled. `starting`: the task is being started.
+    /// `running`: the task runs. `waiting`: the task waits before the next attempt to start.
+    /// `ended`: the task has ended permanently.
     TaskRowState {
         Pending = "pending",
         Pulling = "pulling",
@@ -184,13 +209,13 @@ impl From<TaskPhase> for TaskRowState {
     }
 }
 
-/// The latest result of a check.
+/// The latest result of a task's health check or readiness check, in the status of an allocation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CheckRow {
     /// The task.
     pub task: String,
-    /// The kind of the check: a failing health check restarts the task, and a failing readiness
-    /// check stops its traffic.
+    /// The kind of the check. When a health check fails, the task is restarted. While a readiness
+    /// check fails, the task receives no traffic.
     pub kind: CheckRowKind,
     /// Whether the check passes.
     pub passing: bool,
@@ -201,31 +226,35 @@ pub struct CheckRow {
 }
 
 open_enum! {
-    /// The kind of a check of a task.
+    /// The kind of a task's check. When a `health` check fails, the task is restarted. While a
+    /// `readiness` check fails, the task receives no traffic.
     CheckRowKind {
-        /// The task is restarted when it fails.
+        /// The task is restarted when this check fails.
         Health = "health",
-        /// The task receives no traffic while it fails.
+        /// The task receives no traffic while this check fails.
         Readiness = "readiness",
     }
 }
 
-/// An entry in the history of an allocation.
+/// An entry in the history of an allocation. An allocation is one placement of a job's replica on a
+/// node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NoteRow {
     /// The time of the entry.
     pub at: Time,
     /// The text of the entry: what happened.
     pub text: String,
-    /// A stable code for `text`, if it has one.
+    /// A stable, machine-readable code for what the entry's `text` says, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
 }
 
-/// A log line, sent as one line of `application/x-ndjson`. The output of an allocation that can't be
-/// read, or not to its end, ends with a line that contains `error` instead of text. If its log no
-/// longer exists, that line comes after those that the servers keep of its end, without `at` and
-/// `stream`.
+/// One entry in the response to a request for logs, sent as one line of `application/x-ndjson`.
+/// Usually it is a line of a task's output. It can also be a notice in the field `note`, or an
+/// error in the field `error`. If an allocation's output can't be read completely, the last entry
+/// for that allocation is an error. The servers keep a copy of the last lines of a log. If the log
+/// no longer exists, the response has those lines and then the error. Those lines have no timestamp
+/// or stream name.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub struct LogLine {
     /// The line's timestamp: RFC 3339 with nanoseconds.
@@ -234,7 +263,7 @@ pub struct LogLine {
     /// The replica number.
     #[serde(default)]
     pub index: u32,
-    /// The allocation.
+    /// The ID of the allocation that wrote the line, for example `a17`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub id: String,
     /// The task.
@@ -246,8 +275,8 @@ pub struct LogLine {
     /// The text without its line ending; invalid UTF-8 is replaced.
     #[serde(default)]
     pub line: String,
-    /// Whether the line has more than 64 KiB, and continues in the next one of the same task and
-    /// stream.
+    /// Whether the text was split because it is longer than 64 KiB. If true, the text continues in
+    /// the next log line of the same task and stream.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub more: bool,
     /// The project.
@@ -262,20 +291,25 @@ pub struct LogLine {
     /// The line's level, if it has one: `trace`, `debug`, `info`, `warn`, `error` or `fatal`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level: Option<String>,
-    /// Whether the line is near a match, and does not match itself; only with `before` or `after`.
+    /// Whether this is a context line. A context line does not match the search, and is sent only
+    /// because a nearby line matches. This occurs only if the request asked for context lines with
+    /// `before` or `after`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub context: bool,
-    /// Whether lines of the same task were skipped before this one; only with `before` or `after`.
+    /// Whether lines of the same task were skipped between the previous line and this one. This
+    /// occurs only if the request asked for context lines with `before` or `after`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub gap: bool,
-    /// The lines that were left out, `earlier` or `later` ones; only with `note`.
+    /// Which lines are missing from an incomplete result. `earlier` means lines before the returned
+    /// ones, and `later` means lines after the returned ones. Present only in the notice that
+    /// reports the incomplete result.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub omitted: Option<String>,
-    /// Whether the output no longer exists, so that another attempt does not help; only with `note`
-    /// or `error`.
+    /// Whether the requested output no longer exists, so that repeating the request does not help.
+    /// Set only on a line that has a `note` or an `error` instead of output.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub gone: bool,
-    /// Why the stream ends.
+    /// The reason why the allocation's output can't be read any further. Absent on ordinary lines.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
     /// A notice instead of output, for example that the replica is unreachable for now.
@@ -297,7 +331,8 @@ pub mod exec_channel {
     pub const EXIT: u8 = 4;
 }
 
-/// A message on the control channel of an exec connection.
+/// A control message that a client sends over an exec connection. An exec connection runs a command
+/// inside a running task. The message resizes the terminal or sends a signal.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ExecControl {
@@ -309,7 +344,8 @@ pub struct ExecControl {
     pub signal: Option<i32>,
 }
 
-/// A terminal's size in characters.
+/// The size of the terminal of an exec connection, in characters. An exec connection runs a command
+/// inside a running task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TerminalSize {
@@ -319,13 +355,15 @@ pub struct TerminalSize {
     pub rows: u32,
 }
 
-/// The result of an exec: either an exit code or an error.
+/// The last message of an exec connection. An exec connection runs a command inside a running task.
+/// The message has either the command's exit code or an error.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub struct ExecExit {
     /// The process's exit code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub code: Option<i32>,
-    /// The reason why the command could not run, or that the agent was lost.
+    /// The reason why there is no exit code: the command could not run, or contact with the node's
+    /// agent was lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }

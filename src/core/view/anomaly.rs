@@ -7,7 +7,8 @@ use super::query::ConsistencyChoice;
 use super::time::Time;
 use crate::model::anomaly::{Anomaly, Signal};
 
-/// Which anomalies to list.
+/// Parameters for listing anomalies. An anomaly is a period in which a metric of a service was
+/// outside its expected range.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -16,7 +17,7 @@ pub struct AnomalyQuery {
     pub project: Option<String>,
     /// Only this job.
     pub job: Option<String>,
-    /// Only anomalies that had not ended before this time (RFC 3339).
+    /// Only anomalies that were ongoing at this time or later (RFC 3339).
     pub since: Option<String>,
     /// Only anomalies that had started by this time (RFC 3339).
     pub until: Option<String>,
@@ -24,14 +25,18 @@ pub struct AnomalyQuery {
     pub consistency: ConsistencyChoice,
 }
 
-/// The anomalies that are kept.
+/// The response that lists the anomalies which the cluster still stores. An anomaly is a period in
+/// which a metric of a service was outside its expected range.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct AnomalyList {
     /// The anomalies, newest first.
     pub items: Vec<AnomalyRow>,
 }
 
-/// A time in which a measurement of a service was outside its expected range.
+/// An anomaly, as the API returns it. An anomaly is a period in which a metric of a service was
+/// outside its expected range. For a whole service, the expected range is computed from the
+/// service's past measurements. For a single replica, the range is computed from the measurements
+/// of the service's other replicas.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct AnomalyRow {
     /// The owning project.
@@ -41,7 +46,8 @@ pub struct AnomalyRow {
     /// The measurement: `cpu` (cores per replica), `memory` (bytes per replica), `requests`,
     /// `errors` (both per second) or `latency` (seconds).
     pub signal: String,
-    /// The replica that differs from its siblings; absent if the service differs from its past.
+    /// The number of the replica whose metric differs from that of the other replicas. Absent if
+    /// the anomaly concerns the whole service, whose metric differs from its past values.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replica: Option<u32>,
     /// The value when the anomaly was detected.
@@ -50,7 +56,7 @@ pub struct AnomalyRow {
     pub expected_low: f64,
     /// The highest value that was expected when the anomaly was detected.
     pub expected_high: f64,
-    /// Whether value and range are averages over an hour.
+    /// Whether the measured value and the expected range are averages over an hour.
     pub hourly_average: bool,
     /// The start of the first measurement outside the range.
     pub started_at: Time,

@@ -8,24 +8,30 @@ use super::query::ConsistencyChoice;
 /// The header of a downloaded archive with its SHA-256 checksum, in hexadecimal digits.
 pub const CHECKSUM_HEADER: &str = "orch-sha256";
 
-/// The artifacts of a step, or of one cell of its matrix.
+/// One entry in the list of the artifacts of a workflow's run. The entry has the artifacts of one
+/// step. Artifacts are the files that a step has stored. A step with a `matrix` runs once for each
+/// combination of values. Each combination is called a cell, and has its own set of artifacts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ArtifactSet {
     /// The step.
     pub step: String,
-    /// The cell, from 0; absent without a matrix.
+    /// The number of the cell that stored the files, from 0. A cell is one combination of the
+    /// step's `matrix` values. Absent if the step has no matrix.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cell: Option<u32>,
     /// The stored files and symbolic links, by path.
     pub files: Vec<ArtifactFile>,
-    /// Whether there are more files than are listed; the archive has all.
+    /// Whether this entry lists only some of the step's files. To get all files, download the
+    /// artifacts as a tar archive.
     pub truncated: bool,
-    /// The reason why the files can't be listed: they are lost, or their servers are unreachable.
+    /// The reason why the files can't be listed. Either the files are lost, or the servers that
+    /// store them are unreachable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }
 
-/// A file that a step has kept.
+/// One file in the list of the artifacts of a workflow's run. Artifacts are the files that a step
+/// has stored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ArtifactFile {
     /// The file's path, relative to the step's working directory.
@@ -37,7 +43,8 @@ pub struct ArtifactFile {
     pub link_target: Option<String>,
 }
 
-/// Parameters of the list of a run's artifacts.
+/// Parameters for listing the artifacts of one run of a workflow. Artifacts are the files that a
+/// step has stored.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -46,7 +53,9 @@ pub struct ListArtifacts {
     pub project: Option<String>,
     /// Only the artifacts of this step.
     pub step: Option<String>,
-    /// The maximum number of steps and cells; a page may have fewer, and still not be the last.
+    /// The maximum number of rows on a page. There is one row for each step, or for each
+    /// combination of a step's `matrix` values. A page with fewer rows is not necessarily the last
+    /// one.
     pub limit: Option<usize>,
     /// The `next_cursor` of the previous page.
     pub cursor: Option<String>,
@@ -54,7 +63,8 @@ pub struct ListArtifacts {
     pub consistency: ConsistencyChoice,
 }
 
-/// Parameters of a download.
+/// Parameters for downloading the artifacts of one step of a workflow's run. Artifacts are the
+/// files that a step has stored.
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct DownloadArtifacts {
@@ -62,7 +72,8 @@ pub struct DownloadArtifacts {
     pub project: Option<String>,
     /// The step.
     pub step: String,
-    /// The cell, if the step has a matrix.
+    /// The number of the cell whose files to download, from 0. A cell is one combination of the
+    /// step's `matrix` values. This applies only to a step with a matrix.
     pub cell: Option<u32>,
     /// The path of one file to download; without it, all files as a tar archive.
     pub path: Option<String>,

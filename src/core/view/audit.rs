@@ -9,34 +9,38 @@ use utoipa::{IntoParams, ToSchema};
 use super::open_enum::open_enum;
 use super::time::Time;
 
-/// A row of a server's audit log.
+/// A row of a server's audit log, as the API returns it. Most rows record a request: its caller,
+/// what it asked for, and its outcome. Each row has a hash that chains it to the previous row.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AuditRow {
-    /// The row's number: from 1 without gaps, on each server.
+    /// The row's number. Each server numbers its own rows, from 1 and without gaps.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub number: u64,
     /// When the request was answered.
     pub at: Time,
     /// The server that wrote the row.
     pub server: String,
-    /// The kind of the row. `request` is of the REST API, and `call` of a member over gRPC. The
-    /// others are about the log itself: `file` at the beginning of each file, `torn` after a row
-    /// that was being written when the server was killed, `lost` after rows that could not be
-    /// written or were cut off, `altered` after another program has moved, removed or changed a
-    /// file.
+    /// The kind of the row. `request` records a request to the REST API. `call` records a gRPC call
+    /// by a server, agent or proxy. The other kinds are about the audit log itself. `file` begins
+    /// each log file. `torn` reports that the previous row is incomplete, because the server was
+    /// killed while writing that row. `lost` reports that rows are missing, because they could not
+    /// be written or were cut off from the log. `altered` reports that another program has moved,
+    /// removed or changed a log file.
     pub kind: AuditRowKind,
-    /// The name of the API token, `everybody`, or the member, for example `agent n1`; absent if no
-    /// valid token or certificate was shown.
+    /// The name of the caller. Usually this is the name of the caller's API token. It is
+    /// `everybody` for a request without a token. If the caller is a server, agent or proxy, it is
+    /// for example `agent n1`. Absent if the caller showed no valid token or certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub who: Option<String>,
     /// The address that the request came from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,
-    /// Method and path with its query, or the gRPC method. Values that could be secret are left out.
+    /// The request's HTTP method, path and query string. For a gRPC call, this is the gRPC method.
+    /// Values that could be secret are left out.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub what: String,
-    /// The HTTP status; of a gRPC call the one with the same meaning. Absent if the client closed the
-    /// connection before the answer.
+    /// The HTTP status of the response. For a gRPC call, the HTTP status that corresponds to its
+    /// gRPC status. Absent if the client closed the connection before the response.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub status: Option<u16>,
     /// The error code, if the request failed.
@@ -48,27 +52,37 @@ pub struct AuditRow {
     /// The jobs that the request changed, with their new versions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub jobs: Vec<AuditedJob>,
-    /// What the request changed, or tried to: for example `role`, `subject` and `project` of a
-    /// binding. Never the value of a secret or variable.
+    /// What the request changed or tried to change, as named values. For example, a request that
+    /// grants a role has the values `role`, `subject` (who gets the role) and `project`. The value
+    /// of a secret or variable is never included.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub details: BTreeMap<String, Value>,
-    /// The index that identifies the change: for a variable that of this write, for a member that
-    /// of its admission, otherwise that of the last log entry that the request wrote.
+    /// The sequence number of the change that the request made to the cluster's state. Usually this
+    /// is the index of the last Raft log entry that the request wrote. If the request wrote a
+    /// variable, the number is the index of that write. If the request added a server, agent or
+    /// proxy to the cluster, the number is the index of that admission.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub index: Option<u64>,
-    /// The number of refused requests or lost rows that this row stands for; absent: one.
+    /// One row can summarize several refused requests, or report that several rows of the audit log
+    /// were lost. In such a row, this is the number of those requests or lost rows. Absent if the
+    /// number is 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub count: Option<u64>,
-    /// The time of the last request or row that `count` includes.
+    /// One row can summarize several refused requests, or report that several rows of the audit log
+    /// were lost. In such a row, this is the time of the last of those requests or rows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<Time>,
-    /// The hash of the last row of the previous file; only at the beginning of a file.
+    /// The hash of the last row of the previous log file. Present only in the row that begins a
+    /// file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous: Option<String>,
-    /// The number of files that the server keeps; only at the beginning of a file.
+    /// The number of audit log files that the server keeps. Present only in the row that begins a
+    /// file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keeps: Option<u64>,
-    /// The SHA-256 digest of the previous row's hash and of this row up to this field.
+    /// The SHA-256 digest that chains the rows, so that changes to the log can be detected. The
+    /// digest is computed from the previous row's hash, and from the text of this row that precedes
+    /// this field.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub hash: String,
 }
@@ -84,19 +98,25 @@ impl AuditRow {
 }
 
 open_enum! {
-    /// What a row of the audit log records.
+    /// What a row of the audit log records. `request`: an API request. `call`: a gRPC call by a
+    /// server, agent or proxy. `file`: the beginning of a log file. `torn`: the previous row was
+    /// being written when the server was killed. `lost`: rows could not be written, or were cut
+    /// off. `altered`: another program has moved, removed or changed a log file.
     AuditRowKind {
-        /// A request of an API.
+        /// The row records a request to an API.
         Request = "request",
-        /// A call of a member over gRPC.
+        /// The row records a gRPC call that a server, agent or proxy made to this server.
         Call = "call",
-        /// The beginning of a file.
+        /// The row marks the beginning of a file of the audit log.
         File = "file",
-        /// The row before it was being written when the server was killed.
+        /// The row reports that the previous row is incomplete. The server was killed in the middle
+        /// of writing the previous row.
         Torn = "torn",
-        /// Rows could not be written, or were cut off.
+        /// The row reports that other rows are missing from the audit log. Those rows could not be
+        /// written, or were cut off from the log.
         Lost = "lost",
-        /// Another program has moved, removed or changed a file.
+        /// The row reports that a program other than the server has moved, removed or changed a
+        /// file of the audit log.
         Altered = "altered",
     }
 }
@@ -122,7 +142,7 @@ fn is_zero(number: &u64) -> bool {
     *number == 0
 }
 
-/// A job that a request has changed.
+/// A job that a request has changed, in the audit log's row for that request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AuditedJob {
     /// The job's project.
@@ -133,18 +153,20 @@ pub struct AuditedJob {
     pub version: u64,
 }
 
-/// Rows of the audit log.
+/// Parameters for reading the audit log. This log records requests with their callers and outcomes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ReadAudit {
-    /// Only rows of this token or member, for example `ci` or `n1`.
+    /// Only rows whose caller is the token, server, agent or proxy of this name, for example `ci`
+    /// or `n1`.
     pub who: Option<String>,
-    /// Only rows with this text in the request, in a detail (`role=admin`), in the name of a changed
-    /// job, or in the error code.
+    /// Only rows that contain this text. The search covers the request's method and path, the names
+    /// of the changed jobs, the error code, and the recorded details of the change. An example of
+    /// such a detail is `role=admin`.
     pub what: Option<String>,
     /// Only rows since this time (RFC 3339).
     pub since: Option<Time>,
-    /// Only the newest rows, this many [default: 200].
+    /// Return only this many of the newest rows [default: 200].
     pub limit: Option<usize>,
 }

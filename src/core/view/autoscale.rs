@@ -9,24 +9,34 @@ use crate::model::autoscale::{
 };
 use crate::model::time::Millis;
 
-/// The last decision about an autoscaled service.
+/// The autoscaler's last decision about how many replicas a service should have. The decision is
+/// part of the service's status.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct AutoscaleStatus {
     /// The minimum number of replicas.
     pub min: u32,
     /// The maximum number of replicas.
     pub max: u32,
-    /// The decision as a sentence: the number of replicas, why, and what holds it back.
+    /// The decision as a sentence: the number of replicas, the reason for that number, and any
+    /// limit that prevents further scaling.
     pub sentence: String,
-    /// The cause of the decision: `submitted`, `load`, `minimum`, `schedule`, `forecast`, `idle`,
-    /// `requested`, `pinned`, `unpinned` or `stabilizing`.
+    /// The reason for the current number of replicas. `submitted`: the number was set when the job
+    /// was submitted. `load`: the measured load needs this number. `minimum`: the number is the
+    /// service's minimum. `schedule`: the service's scaling schedule sets this number. `forecast`:
+    /// the predicted load needs this number. `idle`: the service had no requests, and needs no
+    /// replica. `requested`: the service had requests, and needs at least one replica. `pinned`: an
+    /// operator has fixed the number temporarily. `unpinned`: the period for which an operator
+    /// fixed the number has ended. `stabilizing`: the autoscaler is waiting before it scales down.
     pub cause: String,
-    /// The limit that holds scaling back: `max`, `quota`, `unplaced` or `no_measurements`.
+    /// The reason why the service does not get the number of replicas that it needs. `max`: the
+    /// service has reached its maximum number of replicas. `quota`: the project's quota allows no
+    /// more replicas. `unplaced`: no node was found for some replicas. `no_measurements`: metrics
+    /// are missing, so the service is not scaled down.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held_back_by: Option<String>,
     /// The time when the decision was made.
     pub decided_at: Time,
-    /// When autoscaling resumes, if the number is pinned.
+    /// If the number of replicas was fixed by hand (pinned), the time when autoscaling resumes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pinned_until: Option<Time>,
 }

@@ -10,77 +10,107 @@ use crate::open_enum::open_enum;
 use crate::time::Time;
 use crate::volume::VolumeCopyState;
 
-/// The settings of a backup. Those that are left out get their defaults.
+/// The settings of a backup, in requests and responses. A backup saves volumes, or the cluster's
+/// state, on a schedule. It stores them as snapshots in a restic repository. Each execution is
+/// called a run. Settings that are left out get their defaults.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct BackupSettings {
-    /// The repository: `s3:https://HOST/BUCKET/PATH`, or `NODE:/DIRECTORY`.
+    /// The location of the restic repository that stores the snapshots:
+    /// `s3:https://HOST/BUCKET/PATH`, or `NODE:/DIRECTORY` for a directory on a node.
     pub to: String,
-    /// S3's region [default: the one in a host name of Amazon, or us-east-1].
+    /// The region of the S3 bucket [default: the region in the host name if that is one of
+    /// Amazon's, otherwise us-east-1].
     pub region: Option<String>,
-    /// Whether to save the cluster's state and keyring, and no volumes.
+    /// Whether the backup saves the cluster's state instead of volumes. Such a backup also saves
+    /// the keyring, which holds the keys that encrypt secrets.
     pub cluster: bool,
     /// Whether to save the volumes of all projects.
     pub all_projects: bool,
-    /// The volumes to save [default: all that are not disposable].
+    /// The names of the volumes to save. By default, all named volumes are saved, with two
+    /// exceptions: the volumes of system jobs, and volumes that a job file marks with
+    /// `disposable: true`, such as caches.
     pub volumes: Vec<String>,
     /// The time between runs [default: 1h for the cluster, 24h for volumes].
     pub every: Option<String>,
-    /// The times of runs as a cron pattern, instead of `every`.
+    /// The times at which the backup runs, as a cron pattern. This is an alternative to a fixed
+    /// interval in `every`.
     pub cron: Option<String>,
     /// The time zone of the schedule [default: UTC].
     pub zone: Option<String>,
     /// How long snapshots are kept [default: 14d].
     pub keep: Option<String>,
-    /// How many of the last snapshots are kept at any age [default: 3].
+    /// How many of the newest snapshots of each volume are kept, however old they are [default: 3].
     pub keep_last: Option<u32>,
-    /// For how many weeks with snapshots the last one of each is kept; needs format 5.
+    /// The number of weekly snapshots to keep. A weekly snapshot is the last snapshot of a week.
+    /// The newest ones are kept, and weeks without a snapshot don't count. This setting needs the
+    /// cluster's storage format 5. A cluster has that format once all its servers run release 0.5
+    /// or later.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep_weekly: Option<u32>,
-    /// For how many months with snapshots the last one of each is kept; needs format 5.
+    /// The number of monthly snapshots to keep. A monthly snapshot is the last snapshot of a month.
+    /// The newest ones are kept, and months without a snapshot don't count. This setting needs the
+    /// cluster's storage format 5. A cluster has that format once all its servers run release 0.5
+    /// or later.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep_monthly: Option<u32>,
-    /// For how many years with snapshots the last one of each is kept; needs format 5.
+    /// The number of yearly snapshots to keep. A yearly snapshot is the last snapshot of a year.
+    /// The newest ones are kept, and years without a snapshot don't count. This setting needs the
+    /// cluster's storage format 5. A cluster has that format once all its servers run release 0.5
+    /// or later.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep_yearly: Option<u32>,
-    /// A shell command for each job, which runs first in each of the job's replicas.
+    /// Shell commands to run before volumes are saved, for example to dump a database. Each key is
+    /// the name of a job. The value is the command, which runs in every replica of that job before
+    /// the job's volumes are saved.
     pub before: BTreeMap<String, String>,
-    /// Whether to read volumes while they are in use, without a local copy or a pause.
+    /// Whether to save all volumes without pausing the jobs that use them. If false, each volume is
+    /// first copied on its node. The job that uses the volume is then paused briefly, so that the
+    /// copy is consistent.
     pub live: bool,
-    /// The volumes that are read in that way, each into a snapshot of its own. With
-    /// `all_projects`, a name can be `PROJECT/NAME`.
+    /// The names of volumes to save without pausing the jobs that use them. Each of these volumes
+    /// gets a separate snapshot. If the backup saves the volumes of all projects, a name can have
+    /// the form `PROJECT/NAME`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub live_volumes: Vec<String>,
-    /// The volumes that are left out.
+    /// The names of the volumes that the backup does not save.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub exclude_volumes: Vec<String>,
-    /// The longest duration of a job's command in `before` [default: `timeout`].
+    /// The time limit for each shell command that runs before volumes are saved, such as a database
+    /// dump. The setting `before` lists those commands [default: the time limit of the whole run].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub before_timeout: Option<String>,
-    /// The longest pause of a job [default: 30s].
+    /// How long a job may be paused while its volumes are copied. If copying takes longer, the job
+    /// resumes, and the backup's run fails [default: 30s].
     pub max_pause: Option<String>,
     /// The longest duration of a run [default: 24h].
     pub timeout: Option<String>,
 }
 
-/// A request to add or replace a backup. For the same target, secrets that are left out stay.
+/// A request to add or replace a backup. A backup saves volumes, or the cluster's state, on a
+/// schedule. It stores them as snapshots in a restic repository. When you replace a backup and keep
+/// the same repository, you can leave out the credentials. The backup then keeps its stored
+/// credentials.
 #[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PutBackup {
     /// The backup's settings.
     pub settings: BackupSettings,
-    /// The repository's password. The cluster does not keep it.
+    /// The password of the restic repository. The cluster does not store this password.
     pub password: Option<String>,
     /// S3's access key ID.
     pub access_key_id: Option<String>,
     /// S3's secret access key.
     pub secret_access_key: Option<String>,
-    /// The session token of a temporary access key. Runs fail once it has expired.
+    /// The session token of a temporary S3 access key. After the token has expired, the backup's
+    /// runs fail.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub session_token: Option<String>,
 }
 
-/// A backup.
+/// The status of a backup, as the API returns it. A backup saves volumes, or the cluster's state,
+/// on a schedule. It stores them as snapshots in a restic repository. Each execution is called a
+/// run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupRow {
     /// The backup's name.
@@ -89,7 +119,8 @@ pub struct BackupRow {
     pub project: String,
     /// The backup's settings, with all defaults.
     pub settings: BackupSettings,
-    /// The caller that has last put the backup with its password; none if that is not known.
+    /// The backup's author. A caller becomes the author by giving the repository's password in a
+    /// request that creates or replaces the backup. Not set if the author is unknown.
     #[serde(default)]
     pub author: Option<String>,
     /// What the backup saves, in words.
@@ -106,52 +137,67 @@ pub struct BackupRow {
     pub next_run_at: Option<Time>,
     /// The backup's last runs, newest first.
     pub runs: Vec<BackupRunRow>,
-    /// The copies of volumes that the backup saves, the one with the oldest backup first.
+    /// The volumes that the backup saves. A volume has one row for each node that holds data of the
+    /// volume. The row whose data was saved longest ago comes first.
     pub volumes: Vec<BackupVolumeRow>,
     /// Warnings about what the backup does not protect.
     pub warnings: Vec<String>,
-    /// The volumes that have lost most of their data; each is in `warnings` too.
+    /// The volumes that seem to have lost data. In each of these volumes, a run of the backup has
+    /// found much less data than earlier snapshots have. The backup's list `warnings` also reports
+    /// each such volume in words.
     #[serde(default)]
     pub losses: Vec<BackupLossRow>,
-    /// The warnings about other clusters and held snapshots; each is in `warnings` too.
+    /// Warnings about the removal of old snapshots. For example, another cluster may write to the
+    /// same repository. Or old snapshots may be kept until an operator confirms their removal. The
+    /// backup's general list `warnings` includes these warnings too.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub expiry_warnings: Vec<String>,
 }
 
-/// A volume that has lost most of its data. Its last full snapshot does not expire.
+/// A volume that seems to have lost data, in the status of a backup. The backup has found much less
+/// data in the volume than before. The last snapshot from before the loss does not expire, so you
+/// can use that snapshot to restore the volume.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupLossRow {
-    /// The volume's name in the engine.
+    /// The volume's name in the container engine, such as Docker.
     pub volume: String,
     /// The node that last saved the volume.
     pub node: String,
-    /// The ID of the volume's last full snapshot.
+    /// The ID of the last snapshot that has all of the volume's data, from before the loss.
     pub snapshot: String,
-    /// The time of that snapshot.
+    /// The time of the last snapshot from before the loss of data.
     pub snapshot_at: Time,
-    /// The volume's size in that snapshot, in bytes.
+    /// The volume's size in bytes, in the last snapshot from before the loss of data.
     pub bytes_before: u64,
     /// The volume's size in the first snapshot that shows the loss, in bytes.
     pub bytes_after: u64,
 }
 
 open_enum! {
-    /// The state of a backup.
+    /// The state of a scheduled backup. `pending`: the backup has not run yet. `running`: a run is
+    /// in progress. `succeeded`, `failed`: the outcome of the last run. `late`: a run is overdue.
+    /// `paused`: the backup waits until you start a run by hand, so that you can restore data
+    /// first. A new backup is paused if the repository already has snapshots under the backup's
+    /// name. A backup is also paused when a restore of the cluster's state brings the backup back.
+    /// `suspended`: no run starts, because whoever set up the backup no longer has a valid token or
+    /// a required permission.
     BackupState {
-        /// It has not run yet.
+        /// The backup has not run yet.
         Pending = "pending",
         Running = "running",
         Paused = "paused",
-        /// Its author has lost the token or a permission.
+        /// The backup starts no runs, because whoever set up the backup no longer has a valid token
+        /// or a required permission.
         Suspended = "suspended",
         Failed = "failed",
-        /// A run is overdue.
+        /// A scheduled run of the backup is overdue.
         Late = "late",
         Succeeded = "succeeded",
     }
 }
 
-/// A run of a backup.
+/// One run of a backup, in the backup's status. A run is one execution, which saves volumes or the
+/// cluster's state as snapshots.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupRunRow {
     /// The run's ID.
@@ -162,52 +208,64 @@ pub struct BackupRunRow {
     pub started_at: Time,
     /// The time when the run ended.
     pub ended_at: Option<Time>,
-    /// The number of copies of volumes that the run has saved, or 1 for the cluster.
+    /// The number of volumes that the run has saved; a volume counts once for each node on which it
+    /// was saved. For a backup of the cluster's state, this is 1.
     pub saved: u64,
     /// The size of the saved data, in bytes.
     pub bytes: u64,
-    /// The bytes that the run has written to the target for the saved data.
+    /// The number of bytes that the run has written to the repository. Backups are incremental, so
+    /// this can be much less than the size of the saved data.
     pub uploaded_bytes: u64,
-    /// The longest pause of a job, in milliseconds.
+    /// The run's longest pause of a job, in milliseconds. A backup pauses a job while the job's
+    /// volumes are copied.
     pub pause_ms: u64,
-    /// The run's first errors.
+    /// The errors that occurred in the run. If there are many, only the first ones are listed.
     pub errors: Vec<String>,
-    /// The first of the live volumes whose snapshots may be torn.
+    /// The volumes whose snapshots may be inconsistent. The jobs that use these volumes were not
+    /// paused, so files may have changed during the backup. If there are many such volumes, only
+    /// the first ones are listed.
     #[serde(default)]
     pub changed: Vec<BackupChangedRow>,
-    /// A warning about a loss of data, or about what the run has left for a later one.
+    /// A warning that a volume seems to have lost data, or that the run has left work for a later
+    /// run.
     pub warning: Option<String>,
-    /// The snapshots that the run has removed, if any. Below format 5, `warning` names them.
+    /// The expired snapshots that the run has removed, if any. This field needs the cluster's
+    /// storage format 5. A cluster has that format once all its servers run release 0.5 or later.
+    /// With an older format, the run's field `warning` reports the removed snapshots in words.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub removed: Option<BackupRemovedRow>,
 }
 
-/// The expired snapshots that a run has removed.
+/// A summary of the expired snapshots that one run of a backup has removed from the backup's
+/// repository.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupRemovedRow {
     /// The number of snapshots.
     pub count: u64,
-    /// The time of the oldest one.
+    /// The time when the oldest of the removed snapshots was taken.
     pub oldest_at: Time,
-    /// The time of the newest one.
+    /// The time when the newest of the removed snapshots was taken.
     pub newest_at: Time,
 }
 
-/// A volume that was read while it was in use, and whose snapshot may be torn.
+/// A volume that a backup saved while the job that uses the volume kept running. The volume's
+/// snapshot may be inconsistent, because files may have changed during the backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupChangedRow {
-    /// The volume's name in the engine.
+    /// The volume's name in the container engine, such as Docker.
     pub volume: String,
     /// The volume's node.
     pub node: String,
-    /// The number of files that changed, appeared or vanished; null if the agent can't check that.
+    /// The number of files that changed, appeared or vanished while the volume was read. Null if
+    /// the node's agent is too old to check that.
     pub count: Option<u64>,
-    /// The first of their paths.
+    /// The paths of the files that changed, appeared or vanished. Only the first ones are listed.
     pub paths: Vec<String>,
 }
 
 open_enum! {
-    /// The state of one run of a backup.
+    /// The state of one run of a backup. A run is one execution, which saves volumes or the
+    /// cluster's state as snapshots.
     BackupRunState {
         Running = "running",
         Succeeded = "succeeded",
@@ -215,36 +273,44 @@ open_enum! {
     }
 }
 
-/// The copy of a volume that a backup saves.
+/// One copy of a volume, in the status of a backup that saves the volume. A named volume can have
+/// separate data on several nodes. The volume's data on one node is called a copy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupVolumeRow {
-    /// The volume's name in the engine.
+    /// The volume's name in the container engine, such as Docker.
     pub name: String,
-    /// The copy's node.
+    /// The node that has this copy of the volume.
     pub node: String,
-    /// The time when any backup last saved the copy.
+    /// The time when this copy of the volume was last saved, by this backup or by another one.
     pub last_backup_at: Option<Time>,
-    /// The backup that last saved the copy, if it is not this one.
+    /// The name of another backup, if that other backup was the last to save this copy of the
+    /// volume. Otherwise not set.
     pub saved_by: Option<String>,
-    /// The copy's state, as in the list of volumes.
+    /// The state of this copy of the volume. The list of volumes reports the same state.
     pub status: VolumeCopyState,
 }
 
-/// The outcome of a write.
+/// The response to a request that changes a backup or starts a run of the backup. A backup saves
+/// volumes, or the cluster's state, on a schedule. It stores them as snapshots in a restic
+/// repository.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupWritten {
-    /// The ID of the run that has begun.
+    /// The ID of the backup's run that the request has started, if it has started one.
     pub run: Option<u64>,
-    /// After a `PUT`, the number of snapshots that a run would expire now, and that stay until
-    /// `accept_expiry`; absent if it is not known.
+    /// The number of existing snapshots that would expire under the request's new settings for how
+    /// long snapshots are kept. These snapshots are not removed until you confirm the removal. To
+    /// confirm, start a run of the backup with the parameter `accept_expiry`. Set only in the
+    /// response to a `PUT` of the backup, and only if the number is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held_snapshots: Option<u64>,
-    /// After a `PUT`, the warnings about its retention.
+    /// Warnings about the backup's settings for how long snapshots are kept. Present only in the
+    /// response to a `PUT` of the backup.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
 
-/// The snapshots in a backup's repository.
+/// The response that lists the snapshots in a backup's restic repository. A snapshot holds the
+/// saved data of volumes, or the cluster's saved state.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupSnapshots {
     /// The snapshots, newest first.
@@ -253,114 +319,137 @@ pub struct BackupSnapshots {
     pub damaged: u64,
 }
 
-/// A snapshot of restic's: the cluster, or volumes of one node at one moment.
+/// One snapshot in a backup's restic repository. It holds either the cluster's state, or volumes of
+/// one node as they were at one moment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupSnapshotRow {
     /// The first digits of the snapshot's ID, as restic shows them.
     pub id: String,
-    /// The snapshot's time: it has all that was written before then.
+    /// The time of the snapshot. The snapshot has all data that was written before this time.
     pub at: Time,
     /// The node or server that the snapshot comes from.
     pub host: String,
-    /// The names of the snapshot's volumes, or `cluster`.
+    /// The names of the volumes in the snapshot, or `cluster` if it has the cluster's state.
     pub contents: Vec<String>,
-    /// Whether files changed while a live run read them. Agents before 0.5.0 don't record that.
+    /// Whether the snapshot may be inconsistent. True if files changed during the backup, because
+    /// the job that uses the files was not paused. Agents older than version 0.5.0 don't record
+    /// such changes.
     #[serde(default)]
     pub may_be_torn: bool,
     /// The size of the snapshot's contents, in bytes.
     pub bytes: u64,
-    /// Whether the snapshot is of a copy that was reset or removed, or of another cluster.
+    /// Whether the snapshot's original data is not in this cluster now. That is the case if another
+    /// cluster made the snapshot. It is also the case if the volume's data on the snapshot's node
+    /// was reset or removed after the snapshot was taken.
     pub earlier: bool,
-    /// The ID of the cluster that has made the snapshot; absent if an agent before 0.5.0 has.
+    /// The ID of the cluster that made the snapshot. Absent if the snapshot was made by an agent
+    /// older than version 0.5.0, which does not record the ID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<String>,
-    /// In a backup's list, whether that is this cluster.
+    /// Whether the snapshot was made by the cluster that answers this request. Set only in the list
+    /// of a backup's snapshots.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub own: bool,
 }
 
-/// A request to restore a volume from a backup.
+/// A request to restore a volume's files from a snapshot in a backup's repository.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RestoreBackup {
-    /// The volume's name in the engine, or in a job's file.
+    /// The name of the volume to restore. Give either the name that the container engine (such as
+    /// Docker) uses, or the name that a job file uses.
     pub volume: String,
-    /// The snapshot [default: the last one of the volume].
+    /// The ID of the snapshot to restore from [default: the newest snapshot of the volume].
     pub snapshot: Option<String>,
-    /// The node [default: the one that has or had the volume].
+    /// The node on which to restore the volume [default: the node that has or had the volume].
     pub node: Option<String>,
-    /// Another name for the restored volume.
+    /// The name under which to restore the volume, if it should differ from the original name.
     pub name: Option<String>,
     /// Whether to replace the contents of a volume that exists.
     #[serde(default)]
     pub replace: bool,
-    /// Whether to restore what can be read of a damaged snapshot.
+    /// Whether to restore the volume even if the snapshot is damaged. Only the readable files are
+    /// then restored.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_damaged: bool,
 }
 
-/// Parameters for restoring a volume from a backup.
+/// Query parameters of a request to restore a volume's files from a backup.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct RestoreBackupQuery {
     /// The backup's project [default: default].
     pub project: Option<String>,
-    /// Whether to answer with 202 as soon as the restore is recorded. Ignored below format 5;
-    /// servers up to 0.4.0 refuse it with 400.
+    /// Whether to answer with 202 as soon as the cluster has recorded the request, instead of
+    /// waiting until the volume is restored. This needs the cluster's storage format 5. A cluster
+    /// has that format once all its servers run release 0.5 or later. With an older format, newer
+    /// servers ignore the parameter. Servers of release 0.4.0 or older refuse the parameter with
+    /// status 400.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub detach: bool,
 }
 
-/// The outcome of restoring a volume from a backup.
+/// The response to a request to restore a volume from a backup. It is returned once the volume is
+/// restored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupRestored {
-    /// The volume.
+    /// The restored volume.
     pub volume: crate::volume::VolumeRestored,
     /// The snapshot that the volume's contents come from.
     pub snapshot: BackupSnapshotRow,
-    /// The first of the paths that could not be read from a damaged snapshot.
+    /// The paths that could not be restored because the snapshot is damaged. If there are many,
+    /// only the first ones are listed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unread: Vec<String>,
-    /// The number of all those paths; absent if the volume is whole.
+    /// The total number of paths that could not be restored because the snapshot is damaged. Absent
+    /// if the volume was restored completely.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unread_count: Option<u64>,
 }
 
-/// A restore from a backup that has begun.
+/// The response to a request to restore a volume from a backup without waiting. The restore has
+/// begun, and continues in the background.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupRestoreStarted {
-    /// The restore's record.
+    /// The cluster's record of the restore that is in progress. Use the ID in this record to follow
+    /// or cancel the restore.
     #[serde(flatten)]
     pub operation: crate::volume_operation::OperationRow,
-    /// The volume, as it is if the restore succeeds.
+    /// A description of the volume as it will be if the restore succeeds.
     pub volume: crate::volume::VolumeRestored,
     /// The snapshot that the volume's contents come from.
     pub snapshot: BackupSnapshotRow,
 }
 
-/// The project of backups.
+/// Parameters of a request about backups. They select the project to which the backups belong.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct BackupProject {
-    /// The project [default: default; for the list: all].
+    /// The project to which the backup belongs [default: the project `default`; all projects when
+    /// backups are listed].
     pub project: Option<String>,
 }
 
-/// Parameters for beginning a run.
+/// Parameters for starting a run of a backup now, outside its schedule. A run saves volumes or the
+/// cluster's state as snapshots.
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct RunBackup {
     /// The backup's project [default: default].
     pub project: Option<String>,
-    /// A volume in `losses` whose loss is intended, so that its earlier snapshots can expire.
+    /// The name of a volume from which data was deleted on purpose. When a volume suddenly has much
+    /// less data, the backup reports a loss, and keeps the last snapshot from before the loss. If
+    /// you name the volume here, the snapshots from before the loss can expire.
     pub accept_loss: Option<String>,
-    /// Whether to let all existing snapshots expire by the retention, also those of other clusters,
-    /// and to accept that the snapshots which were reported as missing are gone.
+    /// Whether to confirm that existing snapshots may expire. The backup's settings for how long
+    /// snapshots are kept then apply to all snapshots, including those that other clusters made.
+    /// The backup may also have warned that snapshots are missing from the repository. In that
+    /// case, this parameter also confirms that the missing snapshots are gone permanently.
     #[serde(default)]
     pub accept_expiry: bool,
 }
 
-/// Parameters for removing a snapshot.
+/// Parameters for removing one snapshot from a backup's restic repository.
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct RemoveBackupSnapshot {

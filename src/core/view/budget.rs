@@ -8,53 +8,66 @@ use utoipa::{IntoParams, ToSchema};
 use super::query::ConsistencyChoice;
 use super::time::Time;
 
-/// What a project, a workflow, a run or a step has spent.
+/// One row of a report on spending. It covers a project, a workflow, one run of a workflow, or one
+/// step. Spending is counted in named amounts. The amount `cost` is money. Steps can report other
+/// amounts, such as `tokens`. A budget sets limits on these amounts.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 pub struct Spending {
     /// The project.
     pub project: String,
-    /// The workflow; empty for a whole project.
+    /// The name of the workflow. Empty if the row covers a whole project.
     pub job: String,
-    /// The number of the run; none for several.
+    /// The number of the workflow's run. Null if the row covers several runs.
     pub run: Option<u32>,
-    /// The step; empty for all.
+    /// The name of the step. Empty if the row covers all steps.
     pub step: String,
-    /// The amounts by name: `cost`, and what steps have reported.
+    /// The amounts spent, by name: `cost`, and any amounts that steps have reported, such as
+    /// `tokens`.
     pub spent: BTreeMap<String, f64>,
-    /// The amounts that running steps have left of their estimates.
+    /// How much more the running steps are expected to spend, by the amount's name, such as `cost`.
+    /// Each value is the estimated total of those steps, minus what they have spent so far.
     pub reserved: BTreeMap<String, f64>,
-    /// The limits of the budget, by name; empty if there is no budget.
+    /// The budget's limit for each amount, by the amount's name. Empty if there is no budget.
     pub limits: BTreeMap<String, f64>,
     /// The period of a project's budget: `day`, `week` or `month`.
     pub period: Option<String>,
-    /// The amounts and limits in words.
+    /// A summary in words of what was spent, and of the budget's limits.
     pub message: String,
 }
 
-/// The costs of runs. Each list starts with the most expensive.
+/// The response that reports what the runs of workflows have cost. Spending is counted in named
+/// amounts. The amount `cost` is money. Steps can report other amounts, such as `tokens`. The lists
+/// in the report are ordered by cost, highest first.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct CostReport {
-    /// The start of the report: midnight in UTC before the time that was asked for.
+    /// The start of the reported period: the requested start time, rounded down to midnight UTC.
     pub since: Time,
-    /// The unit of `cost`, from `orch/prices`; may be empty.
+    /// The currency of all costs, as set in the cluster's variable `orch/prices`. May be empty.
     pub currency: String,
-    /// Whether `orch/prices` is set; if not, `cost` has only what steps report.
+    /// Whether prices for resources are set in the cluster's variable `orch/prices`. Without such
+    /// prices, the amount `cost` includes only the costs that steps report themselves.
     pub has_prices: bool,
-    /// The sums of the amounts since `since`, by name.
+    /// The total of each amount over the reported period, by the amount's name.
     pub total: BTreeMap<String, f64>,
     /// The cost in this calendar month.
     pub month: f64,
-    /// The projected cost at the end of this month, at its daily average so far.
+    /// The projected total cost of this calendar month. The projection assumes that the average
+    /// cost per day stays as it has been in this month.
     pub projection: f64,
-    /// The total and the projection in words.
+    /// The total spending, and the projected cost at the end of the month, in words.
     pub message: String,
-    /// The budgets of projects in their current periods; empty with `job`.
+    /// The budget of each project. Each row also has what the project has spent in the budget's
+    /// current period, which is a day, week or month. Empty if the request asked for one workflow
+    /// with the parameter `job`.
     pub budgets: Vec<Spending>,
-    /// The spending of each workflow, without the workflows that it starts.
+    /// The spending of each workflow. A workflow's row does not include the spending of other
+    /// workflows that it starts.
     pub workflows: Vec<Spending>,
-    /// The spending of each step, without the workflows that it starts.
+    /// The spending of each step. A step's row does not include the spending of workflows that the
+    /// step starts.
     pub steps: Vec<Spending>,
-    /// The most expensive runs that are still kept, each with the runs that it has started.
+    /// The most expensive runs that the cluster still stores. A run can start other runs. Their
+    /// spending is included in the row of the run that started them.
     pub runs: Vec<Spending>,
 }
 
@@ -78,7 +91,7 @@ impl CostReport {
     }
 }
 
-/// Which costs are reported.
+/// Parameters of a request for a report on what the runs of workflows have cost.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -87,35 +100,39 @@ pub struct CostQuery {
     pub project: Option<String>,
     /// Only this workflow.
     pub job: Option<String>,
-    /// A time on the first day to report [default: 30 days ago].
+    /// The start of the reported period. It is rounded down to midnight UTC [default: 30 days ago].
     pub since: Option<String>,
     /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
-/// Higher limits for a run.
+/// A request to raise the spending limits of one run of a workflow, or of one of its steps.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RaiseBudget {
-    /// The step that has the budget; none: the run.
+    /// The step whose budget to raise. If this is absent, the budget of the whole run is raised.
     pub step: Option<String>,
-    /// The new totals, by name.
+    /// The new limits, by the name of the amount, such as `cost`. Each is the new total, not an
+    /// increase.
     pub limits: BTreeMap<String, f64>,
 }
 
-/// Changes of a project's budget; what is not named stays.
+/// A request to change a project's budget. The budget limits what the project's workflows may spend
+/// in each period. Settings that are left out are not changed.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SetBudget {
-    /// Limits by name; null removes one.
+    /// The new limits, by the name of the amount that they limit, such as `cost`. Null removes a
+    /// limit.
     pub limits: BTreeMap<String, Option<f64>>,
     /// The budget's period: `day`, `week` or `month`.
     pub period: Option<String>,
-    /// The percentages of a limit that cause a warning.
+    /// The thresholds for warnings, as percentages of a limit. A warning is given when spending
+    /// reaches a threshold.
     #[schema(value_type = Option<Vec<u32>>)]
     pub warn: Option<Vec<u8>>,
-    /// The action at a limit: with `fail` runs fail, and with `approve` they wait for a higher
-    /// limit or the next period.
+    /// What happens to the project's runs when a limit is reached. With `fail`, the runs fail. With
+    /// `approve`, the runs wait until the limit is raised or the next period begins.
     #[serde(rename = "else")]
     pub otherwise: Option<String>,
 }

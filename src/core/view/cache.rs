@@ -6,15 +6,19 @@ use utoipa::ToSchema;
 use crate::model::run::RunId;
 use crate::model::workflow::{CacheKeyPart, CacheMiss};
 
-/// The outcome of a cell's cache lookup.
+/// The result of looking up a workflow's step in the cache. On a hit, the step reuses the result of
+/// an earlier run. On a miss, the step has to run. A step with a `matrix` runs once for each
+/// combination of the matrix's values, and each combination has its own result.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CacheStatus {
-    /// Whether the cell took an earlier result instead of running.
+    /// Whether the step reused an earlier result instead of running.
     pub hit: bool,
-    /// The run that produced the result of a hit, for example `release.11`. It may have expired.
+    /// For a cache hit, the run that produced the reused result, as `WORKFLOW.NUMBER`, for example
+    /// `build.11`. That run may have been deleted since.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,
-    /// The outcome in words: for a hit the run, for a miss what differed.
+    /// The outcome in words. For a hit, it names the run whose result was reused. For a miss, it
+    /// says why no earlier result could be used.
     pub message: String,
 }
 

@@ -8,45 +8,54 @@ use crate::model::checks::{
 };
 use crate::model::deployment::Deployment;
 
-/// The steps of a canary deployment.
+/// The steps of a canary deployment, in the deployment's status. Canaries are the first replicas of
+/// the new version. A step can shift traffic, pause, or compare the new version with the old one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeploymentSteps {
     /// All steps, for example `traffic 5%`.
     pub all: Vec<String>,
     /// The number of steps that are done.
     pub done: usize,
-    /// The canaries' share of the requests, for example `5%`; absent if they have none of their own.
+    /// The share of requests that is sent to the canaries, for example `5%`. Absent if the
+    /// deployment sets no specific share.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub traffic: Option<String>,
-    /// Whether the deployment is at a manual pause before further steps, which a promotion would
-    /// skip.
+    /// Whether the deployment waits for an operator at a step that is not the last step. Resume the
+    /// deployment to continue with the later steps. If you promote the deployment instead, the
+    /// later steps are skipped, and the remaining old replicas are replaced.
     pub needs_resume: bool,
-    /// The current or last check.
+    /// The current or most recent check, which compares measurements of the new and the old
+    /// version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub check: Option<DeploymentCheck>,
 }
 
-/// A comparison of the old and the new version over the same time.
+/// The status of a check during a canary deployment. The check compares measurements of the job's
+/// old and new version, taken over the same period.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeploymentCheck {
-    /// The number of the check's step, from 1.
+    /// The position of this check among the deployment's steps, from 1.
     pub step: usize,
-    /// The time that the figures cover, in seconds.
+    /// The length of the measured period, in seconds.
     pub seconds: u64,
-    /// The figures of the old version.
+    /// The measurements of the old version.
     pub old: CheckFigures,
-    /// The figures of the new version.
+    /// The measurements of the new version.
     pub new: CheckFigures,
-    /// The figures as text, with their limits and results.
+    /// The comparison as text, with one row for each criterion, such as errors or latency. A row
+    /// has the values of both versions, the limit and the result.
     pub criteria: Vec<CheckCriterion>,
 }
 
-/// What a check has measured of one version.
+/// The measurements of one version of a job, taken by a check during a canary deployment. The check
+/// compares the old version with the new one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CheckFigures {
-    /// The number of attempts that proxies made on the version's replicas.
+    /// The number of requests that proxies sent to the version's replicas. Each retry counts as a
+    /// request.
     pub requests: u64,
-    /// The number of attempts that failed, also if a retry succeeded.
+    /// The number of failed requests to the version's replicas. A failed request counts even if a
+    /// retry then succeeded.
     pub errors: u64,
     /// The 95th percentile of the time until a response began, in microseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -55,10 +64,13 @@ pub struct CheckFigures {
     pub restarts: u64,
 }
 
-/// A row of the comparison. What does not apply is empty.
+/// One criterion by which a canary deployment compares the job's new version with the old one.
+/// Fields that don't apply to the criterion are empty strings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CheckCriterion {
-    /// The criterion: `requests`, `errors`, `latency`, `restarts`, `query` or `job`.
+    /// The name of the criterion: `requests`, `errors`, `latency`, `restarts`, `query` or `job`.
+    /// `query` is a PromQL comparison that must hold. `job` is a batch job or workflow that must
+    /// succeed. The job file sets the criteria `query` and `job` under `update.checks`.
     pub name: String,
     /// The old version's value.
     pub old: String,
@@ -66,7 +78,10 @@ pub struct CheckCriterion {
     pub new: String,
     /// The result: `pending`, `passed`, `failed` or `inconclusive`.
     pub result: String,
-    /// The limit that `update.checks` requires.
+    /// The requirement that the new version must meet, as set under `update.checks` in the job
+    /// file. For the criteria `errors` and `latency`, it is the allowed increase over the old
+    /// version, for example `+5%`. For `query`, it is the PromQL comparison that must hold. For
+    /// `job`, it is the name of the job that must succeed.
     pub limit: String,
 }
 

@@ -9,7 +9,8 @@ use super::time::Time;
 use crate::model::deployment::DeploymentStatus;
 use crate::open_enum::open_enum;
 
-/// The change of a service or system job from one version to the next.
+/// A deployment, as the API returns it. A deployment replaces the replicas of a service or system
+/// job with those of a new version.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeploymentRow {
     /// The deployment's ID, for example `d17`; never reused.
@@ -20,7 +21,8 @@ pub struct DeploymentRow {
     pub job: String,
     /// The new version.
     pub version: u64,
-    /// The last healthy version before the new one; absent if there was none.
+    /// The job's last healthy version before this deployment. Absent if the job had no healthy
+    /// version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<u64>,
     /// The strategy: `rolling`, `canary` or `blue-green`.
@@ -29,10 +31,12 @@ pub struct DeploymentRow {
     pub status: DeploymentState,
     /// The reason why the deployment is in this status; may be empty.
     pub reason: String,
-    /// A stable code for `reason`, if it has one.
+    /// A stable, machine-readable code for why the deployment is in its status. The field `reason`
+    /// says the same in words. Not every reason has a code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
-    /// The text of `reason` without the revert, if the deployment was reverted.
+    /// The reason why the deployment failed. Present only if the job was reverted to an earlier
+    /// version after the failure. The text does not mention the revert.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<String>,
     /// The deployment's progress; absent if there is a newer deployment.
@@ -41,24 +45,30 @@ pub struct DeploymentRow {
     /// What the deployment is waiting for; absent if it is finished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits: Option<DeploymentWait>,
-    /// Whether all canaries or the whole second set are ready, and the deployment is waiting for
-    /// promotion.
+    /// Whether the deployment is waiting to be promoted. Promotion lets the deployment replace the
+    /// remaining old replicas. A canary deployment waits for promotion once all canaries are ready.
+    /// Canaries are the first replicas of the new version. A blue-green deployment waits for
+    /// promotion once all replicas of the new version are ready.
     pub needs_promotion: bool,
-    /// The deployment's steps, with the figures of both versions; absent if it has none or skips
-    /// them.
+    /// The steps of a canary deployment, with the measurements that compare the old and the new
+    /// version. Absent if the deployment has no steps or skips them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub steps: Option<DeploymentSteps>,
-    /// The time when the deployment was promoted.
+    /// The time when the deployment was promoted. Promotion lets a canary or blue-green deployment
+    /// replace the remaining old replicas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub promoted_at: Option<Time>,
-    /// The failed deployment that this one reverts.
+    /// The ID of the failed deployment that this deployment undoes. Present only if this deployment
+    /// returns the job to an earlier version after such a failure.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reverts: Option<String>,
-    /// The deployment that reverts this one.
+    /// If this deployment failed and was reverted, the ID of the deployment that returns the job to
+    /// the earlier version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reverted_by: Option<String>,
-    /// The last failure of a failed deployment's replicas, with the end of their output; at most 3.
-    /// Absent in lists.
+    /// The failures of replicas, if the deployment has failed. At most 3 replicas are listed. Each
+    /// entry has the replica's last failure and last lines of output. This field is left out in
+    /// lists of deployments.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failures: Vec<Failure>,
     /// When the version was submitted.
@@ -68,7 +78,11 @@ pub struct DeploymentRow {
 }
 
 open_enum! {
-    /// The state of a deployment.
+    /// The state of a deployment. A deployment replaces the replicas of a service or system job
+    /// with those of a new version. `running`: the deployment is in progress, or waits for
+    /// promotion. `paused`: the deployment waits to be resumed. `successful`: all replicas run the
+    /// new version and are ready. `failed`: the deployment has failed or was aborted. `superseded`:
+    /// the deployment has ended because the job got a newer version or was stopped.
     DeploymentState {
         Running = "running",
         Paused = "paused",
@@ -90,35 +104,41 @@ impl From<DeploymentStatus> for DeploymentState {
     }
 }
 
-/// The progress of a deployment, in replicas.
+/// The progress of a deployment, counted in replicas. A deployment replaces the replicas of a
+/// service or system job with those of a new version.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeploymentProgress {
     /// Replicas that will run the new version in the end.
     pub wanted: u32,
     /// Replicas that already run the new version, ready or not.
     pub updated: u32,
-    /// Updated replicas that have been ready for `min_healthy`.
+    /// The number of replicas that run the new version, and have been ready for at least the time
+    /// that the job file sets as `min_healthy`.
     pub ready: u32,
     /// Replicas of older versions that keep running for now.
     pub old: u32,
 }
 
-/// What a deployment is waiting for.
+/// What an unfinished deployment is waiting for, in the deployment's status. A deployment replaces
+/// the replicas of a service or system job with those of a new version.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeploymentWait {
-    /// A phrase that fits after "waiting for": `web.3 to become ready`.
+    /// What the deployment is waiting for, as a phrase that can follow "waiting for", for example
+    /// `web.3 to become ready`.
     pub what: String,
     /// The time when the wait began.
     pub since: Time,
-    /// When the wait ends by itself; absent if it does not.
+    /// The time at which the wait ends by itself. Absent if the wait has no such end.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<Time>,
-    /// The action at the time `until`; empty without `until`.
+    /// What happens when the wait ends by itself, in words, for example that a replica then counts
+    /// as healthy. Empty if the wait has no such end.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub then: String,
 }
 
-/// A request to abort a deployment.
+/// A request to abort a deployment that is in progress. A deployment replaces the replicas of a
+/// service or system job with those of a new version.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AbortRequest {
@@ -141,8 +161,9 @@ impl Default for AbortRequest {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RollbackRequest {
-    /// The version to roll back to [default: the last healthy one that differs from the current
-    /// one, and is not of a release that failed and was undone].
+    /// The version to roll back to [default: the last healthy version that differs from the current
+    /// one]. The default is never a version from a failed release that was undone. A release is a
+    /// submission of several jobs together.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
 }

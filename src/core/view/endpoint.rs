@@ -5,30 +5,33 @@ use utoipa::ToSchema;
 
 use super::time::Time;
 
-/// All endpoints of a job at one moment.
+/// The response that lists all endpoints of a job at one moment, for service discovery. An endpoint
+/// is the address of one port of a ready replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Endpoints {
     /// The owning project.
     pub project: String,
     /// The job's name in its project.
     pub job: String,
-    /// The index of the last log entry in the state that the endpoints were read from.
+    /// The Raft log index of the cluster state from which the endpoints were read. A higher index
+    /// means a newer state.
     pub index: u64,
     /// The endpoints, ordered by replica, then port. Empty if no replica is ready.
     pub endpoints: Vec<Endpoint>,
 }
 
-/// The address of a port of a ready replica.
+/// An endpoint of a job, for service discovery. An endpoint is the address of one port of a ready
+/// replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Endpoint {
     /// The name of the port in the job file.
     pub port: String,
     /// Host and port, for example `10.0.0.1:25001` or `[fd00::1]:25001`.
     pub address: String,
-    /// The address without the port: that of the node, or the one that the job file sets for the
-    /// port.
+    /// The endpoint's host, without the port number. It is the node's address, unless the job file
+    /// sets another address for this port.
     pub host: String,
-    /// The host port.
+    /// The port number at which the endpoint is reached, for example 25001.
     pub host_port: u16,
     /// The port's protocol: `tcp` or `udp`.
     pub protocol: String,
@@ -36,7 +39,7 @@ pub struct Endpoint {
     pub replica: u32,
     /// The version of the job that the replica runs.
     pub version: u64,
-    /// The allocation.
+    /// The ID of the replica's allocation, for example `a17`.
     pub allocation: String,
     /// The replica's node.
     pub node: String,

@@ -8,16 +8,18 @@ use crate::model::allocation::AllocStatus;
 use crate::model::node::NodeState;
 use crate::open_enum::open_enum;
 
-/// A change in the cluster. Which fields are present depends on `kind`.
+/// An event in the cluster's history of changes, as the API returns it. Which fields are present
+/// depends on `kind`, the kind of object that has changed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct EventRow {
-    /// The event's number: from 1 without gaps; `?since=` resumes after it.
+    /// The event's number. Events are numbered from 1 without gaps. To get the events after this
+    /// one, pass this number as the parameter `since`.
     pub index: u64,
     /// The time when the change was applied.
     pub at: Time,
     /// The kind of object that the event is about.
     pub kind: EventRowKind,
-    /// The change, whose values depend on `kind`.
+    /// What happened. The possible values depend on the kind of object that the event is about.
     ///
     /// - Jobs: `created`, `updated`, `scaled`, `stopped`, `completed`, `failed`, `purged`,
     ///   `reverted`, `rolled back`, `restarted`, `configured`; with `autoscale` also `autoscaled`.
@@ -41,16 +43,18 @@ pub struct EventRow {
     /// The object that the event concerns, for example `shop/web.0` or `node n1`.
     #[serde(default)]
     pub subject: String,
-    /// Whether something has failed.
+    /// Whether the event reports a failure.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub failure: bool,
-    /// The project of a job, deployment, allocation or variable.
+    /// The project of the job, deployment, allocation or variable that the event is about.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
-    /// The job, also of a deployment or allocation.
+    /// The name of the job that the event is about. In an event about a deployment or an
+    /// allocation, this is the job to which that deployment or allocation belongs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,
-    /// The version of a job or deployment.
+    /// The version of the job, in an event about a job or a deployment. In an event about a
+    /// release, this is the release's number. A release is a submission of several jobs together.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
     /// The allocation ID.
@@ -59,10 +63,11 @@ pub struct EventRow {
     /// The deployment ID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deployment: Option<String>,
-    /// The replica number; the number of a run.
+    /// The replica number. In an event about a run of a workflow, the run's number instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replica: Option<u32>,
-    /// The node, also of an allocation.
+    /// The name of the node that the event is about. In an event about an allocation, this is the
+    /// allocation's node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
     /// The new state of an allocation or node.
@@ -71,16 +76,18 @@ pub struct EventRow {
     /// The new health of an allocation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health: Option<String>,
-    /// The step of a run.
+    /// The name of the step, in an event about a step of a workflow's run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub step: Option<String>,
-    /// The path of a variable; the name of a policy, pool, alert rule or rule file.
+    /// The path of the variable that the event is about. In an event about a policy, a node pool,
+    /// an alert rule or a rule file, the name of that object.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
     /// Details; may be empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub message: String,
-    /// A stable code for `message`, if it has one.
+    /// A stable, machine-readable code for the event's details, which the field `message` gives in
+    /// words. Not every event has a code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
 }
@@ -107,7 +114,12 @@ impl EventRow {
 }
 
 open_enum! {
-    /// What an event is about.
+    /// The kind of object that an event is about. `run` is an execution of a workflow. `access`
+    /// covers tokens, certificate authorities, and the admission of servers, agents and proxies.
+    /// `pool` is an autoscaled group of nodes. `source` is a Git repository that the cluster
+    /// deploys from. `release` is a submission of several jobs together. `marathon` is a deployment
+    /// made through the Marathon-compatible API. `time` means that the cluster's clock was set.
+    /// `restored` means that the cluster's state was restored from a snapshot.
     EventRowKind {
         Job = "job",
         Deployment = "deployment",
@@ -126,17 +138,19 @@ open_enum! {
         Volume = "volume",
         Backup = "backup",
         Release = "release",
-        /// A deployment of Marathon's API.
+        /// The event is about a deployment that was made through orch's Marathon-compatible API.
         Marathon = "marathon",
-        /// Cluster time was set.
+        /// The event reports that the cluster's clock was set.
         Time = "time",
-        /// The state was restored from a snapshot.
+        /// The event reports that the cluster's state was restored from a snapshot.
         Restored = "restored",
     }
 }
 
 open_enum! {
-    /// The state that an event reports for an allocation or a node.
+    /// The state that an event reports for an allocation or a node. A node is `ready`, `lost` (its
+    /// heartbeats have stopped) or `left` (its agent has signed off). An allocation is `pending`,
+    /// `starting`, `running`, `stopping`, `stopped`, `complete`, `failed` or `lost`.
     EventState {
         Pending = "pending",
         Starting = "starting",
@@ -175,17 +189,20 @@ impl From<NodeState> for EventState {
     }
 }
 
-/// A page of events, with `?follow=false`.
+/// The response with one page of the cluster's events. It is returned instead of a stream if the
+/// request has `follow=false`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct EventPage {
     /// The events, oldest first.
     pub items: Vec<EventRow>,
-    /// The `?since=` of the next page.
+    /// The value to pass as the parameter `since` to get the next page.
     pub next_since: u64,
-    /// The number of matching events before this page; only with `last`.
+    /// How many older events also match the request, but are not on this page. Counted only if the
+    /// request asked for the newest events with the parameter `last`.
     #[serde(default)]
     pub earlier: u64,
-    /// The time of the oldest event that is kept; absent if none has expired.
+    /// The time of the oldest event that the cluster still stores. Absent if the cluster still
+    /// stores all events.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kept_since: Option<Time>,
 }

@@ -3,11 +3,12 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The use of optional features.
+/// The response that reports which of orch's optional features the cluster does not use.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Features {
-    /// The features that are known to be unused, of `images`, `networks`, `policies`, `pools`,
-    /// `projects`, `proxies`, `runs`, `secrets`, `sources`, `topics`, `variables`, `volumes` and
-    /// `zookeeper`. One that the caller may not read is never listed.
+    /// The names of the features that are known to be unused. The possible names are `images`,
+    /// `networks`, `policies`, `pools`, `projects`, `proxies`, `runs`, `secrets`, `sources`,
+    /// `topics`, `variables`, `volumes` and `zookeeper`. A feature is listed only if the caller may
+    /// read that feature's objects.
     pub unused: Vec<String>,
 }

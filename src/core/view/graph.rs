@@ -3,22 +3,24 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// A job that needs another one.
+/// One dependency in the graph of dependencies between jobs. It links two jobs: the dependent job
+/// (the field `job`) needs another job, called the needed job (the field `needs`).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GraphRow {
-    /// The owning project.
+    /// The project of the dependent job.
     pub project: String,
-    /// The job's name in its project.
+    /// The name of the dependent job.
     pub job: String,
     /// The project of the needed job.
     pub needs_project: String,
     /// The name of the needed job.
     pub needs: String,
-    /// The state that the needed job must reach before this one starts: `started`, `healthy` or
-    /// `completed`; `with` if this one runs on its nodes.
+    /// The state that the needed job must reach before the dependent job starts: `started`,
+    /// `healthy` or `completed`. The fourth possible value, `with`, is not a state. It means that
+    /// the dependent job runs on the same nodes as the needed job.
     pub until: String,
     /// Whether the dependency is met.
     pub met: bool,
-    /// The reason why the dependency is not met; empty if it is.
+    /// The reason why the dependency is not met. Empty if the dependency is met.
     pub message: String,
 }

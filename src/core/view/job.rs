@@ -17,7 +17,7 @@ use super::run::{RunRow, ScheduleRow};
 use super::source::{CommitRow, JobSource};
 use super::time::Time;
 
-/// A job in a list.
+/// The summary of a job, as the list of jobs returns it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JobRow {
     /// The owning project.
@@ -26,7 +26,8 @@ pub struct JobRow {
     pub job: String,
     /// The current version, from 1.
     pub version: u64,
-    /// The job's type: `service`, `batch`, `system`, `workflow` or `framework`.
+    /// The job's type: `service`, `batch`, `system`, `workflow` or `framework`. A job of the type
+    /// `framework` holds the tasks that an external Mesos scheduler launches.
     pub r#type: String,
     /// The job's state, whose meaning depends on the job's type.
     ///
@@ -41,8 +42,9 @@ pub struct JobRow {
     /// - Frameworks: `running` while connected, `degraded` while disconnected, `stopping`,
     ///   `stopped`.
     pub state: JobState,
-    /// Desired replicas; for a system job, the number of suitable nodes; for a workflow, the number of
-    /// runs that have not ended; for a framework, that of such tasks.
+    /// The number of replicas that the job should have. For a system job, this is the number of
+    /// suitable nodes. For a workflow, this is the number of runs that have not ended. For a Mesos
+    /// framework, this is the number of tasks that have not ended.
     pub desired: u32,
     /// Replicas with all tasks running.
     pub running: u32,
@@ -51,21 +53,26 @@ pub struct JobRow {
     /// Replicas of a service that have exited with code 0, and are not restarted.
     #[serde(default)]
     pub exited: u32,
-    /// Healthy or exited replicas of the current version.
+    /// The number of up-to-date replicas. Such a replica has the job's current version. In
+    /// addition, it is either healthy or has exited with code 0.
     pub up_to_date: u32,
-    /// Replicas that failed, or were rescheduled after a failure and are not healthy yet.
+    /// The number of failing replicas. A replica counts if it has failed. A replica that was
+    /// rescheduled after a failure also counts, until it is healthy.
     pub failing: u32,
     /// The job's priority, from 1 (lowest) to 100.
     pub priority: u8,
-    /// Why some replicas are not ready, or else `incident`, in one line; may be empty.
+    /// One line that says why some replicas are not ready. If there is no such reason, the line
+    /// summarizes the job's recent failures. May be empty.
     pub message: String,
-    /// Restarts and reschedules after failures, since the job was created.
+    /// How often a failure has caused one of the job's replicas to be restarted or rescheduled. The
+    /// count starts when the job is created.
     #[serde(default)]
     pub restarts: u64,
-    /// Kills for memory since the job was created.
+    /// The number of out-of-memory kills in the job's tasks since the job was created.
     #[serde(default)]
     pub oom_kills: u64,
-    /// The summary of the job's recent failures, until it has been quiet for a while.
+    /// A summary of the job's ongoing incident. An incident is a series of failures of the job's
+    /// tasks. The summary is absent once 15 minutes have passed without a failure.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub incident: Option<String>,
     /// The time when the job was first submitted.
@@ -75,7 +82,11 @@ pub struct JobRow {
 }
 
 open_enum! {
-    /// The state of a job. Which states occur depends on the type of the job.
+    /// The state of a job. A service or system job is `pending` (no replica is placed), `starting`,
+    /// `updating` (old replicas are being replaced), `running`, `degraded` (only some replicas are
+    /// ready), `failed`, or `exited` (all replicas have exited with code 0, and are not restarted).
+    /// A batch job is `complete` when it has succeeded. A workflow is `waiting` between its runs.
+    /// Any job is `stopping` and then `stopped` after a request to stop it.
     JobState {
         Pending = "pending",
         Starting = "starting",
@@ -91,16 +102,18 @@ open_enum! {
     }
 }
 
-/// The status of a job.
+/// The response with the detailed status of one job.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JobStatus {
-    /// The job's row in the list of jobs.
+    /// The job's name, type and state, and the counts of its replicas. `GET /v1/jobs` returns the
+    /// same summary.
     #[serde(flatten)]
     pub row: JobRow,
     /// A one-line summary of the job's state and the reason.
     #[serde(default)]
     pub sentence: String,
-    /// The source that owns the job.
+    /// The source that manages the job, if any. A source is a Git repository from which the cluster
+    /// deploys job files (GitOps).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<JobSource>,
     /// The job's latest deployments, newest first.
@@ -109,26 +122,30 @@ pub struct JobStatus {
     /// The current version as a job file, without passwords.
     #[schema(value_type = Object)]
     pub spec: Value,
-    /// Whether the job is deleted once its allocations have ended.
+    /// Whether the job is being purged. Such a job was stopped, and will be deleted once all of its
+    /// allocations have ended.
     pub purged: bool,
-    /// Each desired replica, and those still stopping. At most 1000; the list of allocations has
-    /// all.
+    /// A row for each replica that the job should have, and for each allocation that is still
+    /// stopping. At most 1000 rows are included; list the job's allocations to get all.
     pub allocations: Vec<AllocationRow>,
     /// Why replicas are not placed; absent if all are.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unplaced: Option<Unplaced>,
     /// The last failure of each failing replica; at most 50.
     pub failures: Vec<Failure>,
-    /// The job's last incidents, newest first.
+    /// The job's last incidents, newest first. An incident is a series of failures of the job's
+    /// tasks.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub incidents: Vec<IncidentRow>,
-    /// The job's ongoing anomalies.
+    /// The job's ongoing anomalies: metrics that are currently outside their expected range.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub anomalies: Vec<AnomalyRow>,
-    /// The reason why the job has its number of replicas, if it is autoscaled.
+    /// The autoscaler's last decision, which explains the job's current number of replicas. Present
+    /// only if the job is autoscaled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub autoscale: Option<AutoscaleStatus>,
-    /// Whether an earlier version was healthy and runs something else.
+    /// Whether there is a version to roll back to. Such a version is older than the current
+    /// version, and was healthy. Its replicas must also differ from those of the current version.
     #[serde(default)]
     pub can_roll_back: bool,
     /// The job's ports that are exposed through proxies, and how they are reached.
@@ -140,37 +157,45 @@ pub struct JobStatus {
     /// The schedules of a workflow, with the times when it runs next.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub schedules: Vec<ScheduleRow>,
-    /// Fields of the job's app or pod in Marathon's API that are not honoured as they were sent.
+    /// The fields of the job's Marathon app or pod definition that orch does not apply exactly as
+    /// given. Present only if the job was submitted through the Marathon-compatible API.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unmet: Vec<String>,
-    /// The images that the image names of the job's current version resolved to.
+    /// The exact container images that the job's current version uses. Each entry says which image
+    /// a name in the job file was resolved to.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub images: Vec<PinnedImage>,
-    /// The copies of named volumes that the job's replicas have; at most 20.
+    /// The named volumes that the job's replicas use. A volume has one row for each node that holds
+    /// data of the volume. At most 20 rows are included.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<super::volume::JobVolume>,
     /// Warnings about what may not work as expected, for example a volume that is not kept.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
-    /// Those of the warnings that are only known once a replica has started.
+    /// The warnings that could only be detected after a replica had started, for example that an
+    /// image is missing. The job's general list `warnings` includes these too.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub start_warnings: Vec<String>,
-    /// The job that keeps this one from starting until an operator acts.
+    /// Another job that blocks the start of this job. This job depends on the other job, and can't
+    /// start until an operator acts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub blocked_by: Option<BlockingJob>,
-    /// The jobs of the same project that are restarted after each update of this one.
+    /// The other jobs that orch restarts after each update of this job. They are in the same
+    /// project as this job.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub restarts_jobs: Vec<String>,
     /// The Mesos framework that launches the job's tasks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub framework: Option<FrameworkStatus>,
-    /// The earlier version that the current one continues, if only replicas, resources, secrets,
-    /// variables or dependencies have changed since.
+    /// The earlier version on which the current version is based. Since that earlier version, only
+    /// the job's number of replicas, resources, secrets, variables or dependencies have changed.
+    /// For example, if version 3 was submitted and version 4 only scaled the job, this is 3. Not
+    /// set if the current version itself changed anything else.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub derived_from: Option<u64>,
 }
 
-/// The image that an image name resolved to in a version.
+/// The exact container image that one version of a job uses for an image name in its job file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PinnedImage {
     /// The name in the job file.
@@ -178,83 +203,99 @@ pub struct PinnedImage {
     /// The image's digest in its registry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<String>,
-    /// The IDs of images that were built or loaded on nodes; at most 5.
+    /// The image's IDs on the nodes. Present only if the image was not pulled, but was built or
+    /// loaded directly on those nodes. At most 5 IDs are listed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub local_ids: Vec<String>,
-    /// For an image that was pushed to the project, the digest of its config for each platform.
+    /// The digest of the image's configuration (its OCI config) for each platform. The key is the
+    /// platform. Present only if the image was pushed to the project's image store in the cluster.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub pushed: BTreeMap<String, String>,
-    /// Whether the image's `HEALTHCHECK` is run.
+    /// Whether orch runs the health check that the image defines with `HEALTHCHECK`.
     pub checked: bool,
 }
 
-/// A job that another one depends on, directly or not, and that needs an operator.
+/// A job that keeps another job from starting until an operator acts. The blocking job is reported
+/// in the status of the waiting job. The waiting job depends on the blocking job, directly or
+/// through further jobs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BlockingJob {
-    /// The job, as `orch status` takes it.
+    /// The name of the blocking job, in the form that the command `orch status` accepts.
     pub job: String,
-    /// Whether the job exists.
+    /// Whether the blocking job exists.
     pub exists: bool,
     /// The problem of the blocking job, and the remedy.
     pub message: String,
 }
 
-/// A port that is exposed through proxies.
+/// A port that is exposed through proxies, in the status of a job. Proxies are the cluster's load
+/// balancers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ExposedPort {
     /// The port's name.
     pub port: String,
-    /// The places where the port is exposed: a host name with a path, or `port 10000`.
+    /// Where the proxies accept traffic for this port. An entry has one of two forms. It is either
+    /// a host name followed by a path, or a port on which the proxies listen, such as `port 10000`.
     pub places: Vec<String>,
-    /// The URLs of the places that have a host name, by place, while a proxy serves them.
+    /// The URLs at which the port is reached. Each key is a host name followed by a path, and the
+    /// value is the corresponding full URL. A URL is listed only while a proxy serves that URL.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub urls: BTreeMap<String, String>,
-    /// The keys of the rules that apply to the port, such as `auth`.
+    /// The names of the load balancer options that the job file sets for this port, for example
+    /// `auth`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rules: Vec<String>,
-    /// Problems of the exposed port: proxies that can't reach the job, have not seen its last
-    /// change or could not open a port for it, and warnings about its rules.
+    /// The problems of the exposed port, in words. For example, a proxy can't reach the job, has
+    /// not seen the job's last change, or could not open a listening port. Warnings about the
+    /// port's load balancer options are listed too.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<String>,
-    /// The proxies that have not yet confirmed the job's last change, which is a few seconds old.
+    /// The proxies that have not yet confirmed the job's last change. Proxies are listed here only
+    /// during the first few seconds after the change.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub awaited_proxies: Vec<String>,
 }
 
-/// Why replicas of a job are not placed.
+/// The explanation of why no node was found for some replicas of a job. It is part of a job's
+/// status or plan.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Unplaced {
     /// Number of unplaced replicas.
     pub replicas: u32,
     /// Number of nodes that were checked.
     pub nodes: u32,
-    /// Whether a replica would fit on no node even if all were empty.
+    /// Whether a replica can never be placed on the current nodes, even if nothing else ran on
+    /// those nodes.
     pub never_fits: bool,
-    /// The reasons with their number of nodes, most frequent first.
+    /// The reasons why nodes can't take a replica. Each entry has one reason, and the number of
+    /// nodes with that reason. The most frequent reason comes first.
     pub refusals: Vec<Refusal>,
     /// The explanation in one sentence.
     pub message: String,
-    /// The text of `message` without the list of refusals.
+    /// A short explanation of why the replicas are not placed. The explanation leaves out the
+    /// reasons of individual nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
 }
 
-/// A reason why nodes can't take a replica.
+/// One reason why the scheduler can't place a job's replica on some nodes, with the number of these
+/// nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Refusal {
     /// The reason in words, for example `not enough free memory` or `constraint attr.zone != c`.
     pub reason: String,
-    /// A stable code for `reason`, if it has one.
+    /// A stable, machine-readable code for why these nodes can't take the replica. The field
+    /// `reason` says the same in words. Not every reason has a code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
     /// Number of nodes with this reason.
     pub nodes: u32,
 }
 
-/// The last failure of a replica.
+/// The last failure of a replica, in the status of a job or a deployment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Failure {
-    /// The allocation.
+    /// The ID of the allocation that failed, for example `a17`.
     pub id: String,
     /// The replica number.
     pub index: u32,
@@ -269,7 +310,7 @@ pub struct Failure {
     pub state: AllocationState,
     /// The last error.
     pub error: String,
-    /// The exit code of the last run; 128 + N for signal N.
+    /// The exit code with which the task last exited. It is 128 + N if signal N ended the task.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exit_code: Option<i32>,
     /// Whether the task was killed because it ran out of memory.
@@ -283,25 +324,33 @@ pub struct Failure {
     pub output_tail: String,
 }
 
-/// The submitted jobs.
+/// The response to a submission of job files. Several jobs of a project that are submitted together
+/// form a release. A release has a number, and can be undone as a whole. A submission can also name
+/// jobs to remove. The release stops the jobs to remove once the submitted jobs are up. Sometimes
+/// no release is possible, for example because the combined size of the jobs is too large. The
+/// server then submits the jobs one by one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SubmitReply {
     /// The jobs, one per document of the job file, in order.
     pub jobs: Vec<SubmittedJob>,
-    /// The release of each project. There is none for a single job, if nothing is left to do, or if
-    /// the jobs were submitted one by one.
+    /// The release that the submission has created in each project. No release is created in three
+    /// cases: the submission has only one job, there is nothing left to do, or the server submitted
+    /// the jobs one by one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub releases: Vec<super::release::SubmittedRelease>,
-    /// The jobs that leave and were stopped at once, since the others were submitted one by one.
+    /// The jobs that the server has stopped immediately, because the request asked to remove them.
+    /// Normally, a release stops such jobs later. The server stops them immediately only if the
+    /// submitted jobs did not form a release.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stopped: Vec<String>,
-    /// The jobs, as `PROJECT/JOB`, that were to leave with an earlier release of these jobs, and keep
-    /// running since that has ended.
+    /// The jobs that still run although an earlier release was meant to remove them. That release
+    /// ended before it could stop these jobs. An earlier release is considered only if it included
+    /// a job that the current request names. Each entry is `PROJECT/JOB`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub left_undone: Vec<String>,
 }
 
-/// A submitted job.
+/// The result for one job, in the response to a submission of job files.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SubmittedJob {
     /// The owning project.
@@ -314,16 +363,17 @@ pub struct SubmittedJob {
     pub changed: bool,
     /// Warnings, for example that no node fits the job.
     pub warnings: Vec<String>,
-    /// The job's named volumes that the cluster has no record of, and that start empty unless their
-    /// node has them already.
+    /// The job's named volumes that are new to the cluster. Such a volume starts empty, unless the
+    /// node already has a volume with the same name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub new_volumes: Vec<String>,
-    /// The image names that stand for another image in this version, as in a plan.
+    /// The image names that now refer to a different image than before, for example because a tag
+    /// points to a newer image. Each entry has the old and the new value.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub image_changes: Vec<FieldChange>,
 }
 
-/// The result of a change to a job.
+/// The response to a request that changes one job, for example to scale or stop it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct JobChanged {
     /// The owning project.
@@ -334,8 +384,9 @@ pub struct JobChanged {
     pub version: u64,
     /// Whether anything changed.
     pub changed: bool,
-    /// Warnings about what the change means for the job's volumes, its migrations, and the other
-    /// jobs of its release.
+    /// Warnings about side effects of the change. A warning can concern the job's volumes, the
+    /// job's migrations, or other jobs that were submitted together with this job. A migration is a
+    /// batch job that must succeed before this job starts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
@@ -346,41 +397,49 @@ pub struct JobChanged {
 pub struct ScaleRequest {
     /// The new number of replicas.
     pub replicas: u32,
-    /// How long an autoscaled service keeps this number, for example `2h` [default: 1h].
+    /// How long an autoscaled service keeps the requested number of replicas before autoscaling
+    /// resumes, for example `2h` [default: 1h].
     #[serde(rename = "for", default, skip_serializing_if = "Option::is_none")]
     pub duration: Option<String>,
 }
 
-/// A version of a job.
+/// One version in a job's history. Each change of a job creates a new version.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JobVersionRow {
     /// The version's number, from 1.
     pub version: u64,
     /// The time when the version was created.
     pub at: Time,
-    /// The change that created the version: `created`, `updated`, `scaled`, `reverted`,
-    /// `rolled back`, `restarted`, `configured`, `secret changed`, `image changed`,
-    /// `dependency changed`, `resized`.
+    /// The change that created the version: `created`, `updated`, `scaled`, `reverted` (after a
+    /// failed deployment), `rolled back`, `restarted`, `configured` (a variable that the job uses
+    /// has changed), `secret changed`, `image changed`, `dependency changed`, `resized`.
     pub change: String,
     /// Whether this is the current version.
     pub current: bool,
-    /// Whether all replicas of the version were ready once, so that a rollback may choose it.
+    /// Whether all replicas of this version were ready at some time. If so, a rollback may choose
+    /// this version.
     #[serde(default)]
     pub was_healthy: bool,
-    /// Whether a rollback that names no version goes to this one.
+    /// Whether a rollback would return to this version if the request named no version.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_rollback_target: bool,
-    /// What speaks against a rollback to it: its release was undone, or its migration may not have
-    /// run.
+    /// Warnings against rolling back to this version. A warning says that the version was part of a
+    /// release that was undone, or that the version's migration may not have run. A release is a
+    /// submission of several jobs together. A migration is a batch job that must succeed before
+    /// this job starts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rollback_warnings: Vec<String>,
-    /// The commit, if a source has created the version.
+    /// The Git commit from which the version was deployed. Set only if the cluster follows a Git
+    /// repository, and deployed this version from there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<CommitRow>,
-    /// The first version that runs identical replicas, if that is another one.
+    /// The earliest version whose replicas are configured exactly like the replicas of this
+    /// version. The number of replicas may differ. For example, if version 4 only scaled version 3,
+    /// then version 4 has the value 3. Not set if there is no such earlier version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub same_as: Option<u64>,
-    /// The version's deployment; absent for batch jobs, and after it has expired.
+    /// The deployment that rolled out this version. Absent for batch jobs. Also absent once the
+    /// record of the deployment has expired.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deployment: Option<VersionDeployment>,
     /// The changes since the previous version; empty for the oldest version kept.
@@ -390,7 +449,7 @@ pub struct JobVersionRow {
     pub images: Vec<PinnedImage>,
 }
 
-/// The deployment of a version.
+/// The deployment that rolled out one version of a job, in the job's history of versions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VersionDeployment {
     /// The deployment's ID, for example `d17`.
@@ -401,7 +460,7 @@ pub struct VersionDeployment {
     pub reason: String,
 }
 
-/// A changed field.
+/// A field of a job file that differs between two versions of the job, with its old and new value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FieldChange {
     /// The field's path in the job file, for example `tasks.web.environment.MODE`.

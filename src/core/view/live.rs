@@ -23,35 +23,37 @@ use super::run::{CellRow, RunRow, RunStatus, ScheduleRow, StepRow};
 use super::server::ServerRow;
 use super::zk::ZkImportRow;
 
-/// The name of a live view.
+/// The name of a live view. A live view is the data of one page of the web console. The server
+/// keeps that data up to date over a WebSocket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ViewName {
-    /// The cluster at a glance: [`Overview`].
+    /// A summary of the whole cluster: [`Overview`].
     Overview,
     /// All jobs: [`JobsView`].
     Jobs,
-    /// The job `name`: [`JobView`].
+    /// The job that the parameter `name` selects: [`JobView`].
     Job,
     /// All nodes: [`NodesView`].
     Nodes,
-    /// The node `name`: [`NodeView`].
+    /// The node that the parameter `name` selects: [`NodeView`].
     Node,
-    /// The cluster map: [`MapView`].
+    /// A diagram of the nodes, their replicas, and the connections between jobs: [`MapView`].
     Map,
-    /// All imports from ZooKeeper: [`ImportsView`].
+    /// All imports of data from a ZooKeeper ensemble into orch: [`ImportsView`].
     Imports,
     /// The runs of all workflows: [`RunsView`].
     Runs,
-    /// The run `name`: [`RunView`].
+    /// The run of a workflow that the parameter `name` selects: [`RunView`].
     Run,
     /// All projects: [`ProjectsView`].
     Projects,
-    /// The project `project`: [`ProjectView`].
+    /// The project that the parameter `project` selects: [`ProjectView`].
     Project,
 }
 
-/// All projects.
+/// The data of the web console's page that lists all projects. The server sends this data and its
+/// updates over a WebSocket.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ProjectsView {
     /// The projects, by name.
@@ -63,33 +65,40 @@ pub struct ProjectsView {
     pub capacity: Option<Resources>,
 }
 
-/// A project.
+/// The data of the web console's page about one project. The server sends this data and its updates
+/// over a WebSocket.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ProjectView {
-    /// The project's state, its quota, and its jobs with unplaced replicas.
+    /// The project's status. It has the project's state, the quota, and the jobs whose replicas are
+    /// waiting for a node.
     pub status: ProjectStatus,
     /// The resource usage of the project's replicas.
     pub used: Used,
 }
 
-/// A live view.
+/// Parameters for opening a live view. A live view is the data of one page of the web console. The
+/// server keeps that data up to date over a WebSocket.
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct LiveQuery {
-    /// The view to show.
+    /// The page of the web console whose data to send.
     pub view: ViewName,
-    /// The project: of a job or a run [default: default], of lists [default: all].
+    /// The project to show. For a page about one job or run, this is the project of that job or
+    /// run, and the default is the project `default`. For a page with a list, this limits the list
+    /// to one project, and the default is all projects.
     pub project: Option<String>,
-    /// The job, the node or the run.
+    /// The name of the job, node or workflow run to show, if the view shows a single one.
     pub name: Option<String>,
 }
 
-/// A message of a live view.
+/// A message that the server sends for a live view. A live view is the data of one page of the web
+/// console. The server keeps that data up to date over a WebSocket.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum LiveMessage {
-    /// The whole view: first, and after a client has fallen behind. If there is none, an object whose
-    /// `problem` says why.
+    /// The complete data of the view. The server sends the complete data as the first message, and
+    /// again if the client has fallen behind. If the server can't provide the view, the data is an
+    /// object with the field `problem`, which gives the reason.
     #[schema(value_type = Object)]
     Whole(Value),
     /// The changes since the last message, as a JSON merge patch (RFC 7396).
@@ -97,7 +106,7 @@ pub enum LiveMessage {
     Change(Value),
 }
 
-/// The last measured resource usage.
+/// The last measured CPU and memory usage of replicas or hosts, as the web console shows it.
 #[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 pub struct Used {
     /// CPU, in cores.
@@ -106,7 +115,8 @@ pub struct Used {
     pub memory: u64,
 }
 
-/// The cluster at a glance.
+/// The data of the web console's overview page, which summarizes the whole cluster. The server
+/// sends this data and its updates over a WebSocket.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Overview {
     /// The server that answers.
@@ -115,11 +125,14 @@ pub struct Overview {
     pub version: String,
     /// Whether the server is in contact with a leader; without one, nothing can be changed.
     pub led: bool,
-    /// Firing alerts, the most urgent first by key, at most 50. Empty without the permission read:alert.
+    /// The firing alerts, at most 50. Sort the entries by key to get the most urgent alert first.
+    /// Empty if the caller lacks the permission read:alert.
     pub alerts: BTreeMap<String, crate::alert::AlertRow>,
-    /// The problems that need attention, the most urgent first by key.
+    /// The problems that need attention. Sort the entries by key to get the most urgent problem
+    /// first.
     pub attention: BTreeMap<String, Attention>,
-    /// The newest incidents of the last 24 hours, at most 50.
+    /// The newest incidents of the last 24 hours, at most 50. An incident is a series of failures
+    /// of one job's tasks.
     pub incidents: BTreeMap<String, IncidentRow>,
     /// Number of jobs in each state.
     pub jobs: BTreeMap<String, u32>,
@@ -128,15 +141,16 @@ pub struct Overview {
     /// The capacity of all nodes that accept work. Absent without the permission read:node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub capacity: Option<Capacity>,
-    /// Active deployments.
+    /// The deployments that have not finished, by deployment ID.
     pub deployments: BTreeMap<String, DeploymentRow>,
-    /// Members of the cluster. Empty without the permission read:server.
+    /// The servers of the cluster. Empty if the caller lacks the permission read:server.
     pub servers: BTreeMap<String, ServerRow>,
-    /// Number of imports from ZooKeeper in progress.
+    /// The number of imports in progress. An import copies the data of a ZooKeeper ensemble into
+    /// orch.
     pub imports: u32,
 }
 
-/// Something that needs attention.
+/// A problem that needs an operator's attention, on the web console's overview page.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Attention {
     /// The kind of object that needs attention.
@@ -146,7 +160,8 @@ pub struct Attention {
     pub project: Option<String>,
     /// The object's name.
     pub name: String,
-    /// The urgency: `failing`, `waiting` (for a decision) or `notice`.
+    /// How urgent the problem is: `failing` (something fails), `waiting` (something waits for an
+    /// operator's decision) or `notice` (for information).
     pub urgency: String,
     /// The problem and its cause.
     pub sentence: String,
@@ -156,7 +171,8 @@ pub struct Attention {
 }
 
 open_enum! {
-    /// The kind of object that needs attention.
+    /// The kind of object that has a problem, in the web console's list of problems that need
+    /// attention.
     AttentionKind {
         Job = "job",
         Run = "run",
@@ -166,28 +182,30 @@ open_enum! {
     }
 }
 
-/// The capacity of the cluster.
+/// The cluster's total, reserved and used resources, on the web console's overview page.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Capacity {
     /// Total resources.
     pub total: Resources,
     /// The resources that jobs have reserved.
     pub reserved: Resources,
-    /// The resource usage of the hosts as a whole.
+    /// The measured resource usage of the hosts. It includes the usage of processes that orch did
+    /// not start.
     pub used: Used,
 }
 
-/// All jobs.
+/// The data of the web console's page that lists all jobs. The server sends this data and its
+/// updates over a WebSocket.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JobsView {
     /// The jobs, by project and name.
     pub jobs: BTreeMap<String, JobLine>,
 }
 
-/// A job in a list.
+/// One job in the web console's list of jobs, with its resource usage and its last deployment.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JobLine {
-    /// The job's row in the list of jobs.
+    /// The job's name, type and state, and the counts of its replicas.
     #[serde(flatten)]
     pub row: JobRow,
     /// The resource usage of all replicas of the job.
@@ -197,12 +215,15 @@ pub struct JobLine {
     pub deployment: Option<DeploymentRow>,
 }
 
-/// A job.
+/// The data of the web console's page about one job. The server sends this data and its updates
+/// over a WebSocket.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JobView {
-    /// The job's status; the allocations are in `replicas`.
+    /// The job's status, without the list of allocations. The allocations are in the separate field
+    /// `replicas`.
     pub status: JobStatus,
-    /// The job's replicas, by allocation or `unplaced.INDEX`.
+    /// The job's replicas, by allocation ID. A replica without a node has the key `unplaced.INDEX`,
+    /// where INDEX is its replica number.
     pub replicas: BTreeMap<String, AllocationRow>,
     /// The resource usage of the replicas, by allocation.
     pub used: BTreeMap<String, Used>,
@@ -213,7 +234,7 @@ pub struct JobView {
     /// `SOURCE:TARGET:ro`.
     #[serde(default)]
     pub mounts: Vec<String>,
-    /// The name of a service or system job in the cluster's DNS.
+    /// The job's name in the cluster's DNS. Only services and system jobs have one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dns_name: Option<String>,
     /// The addresses of the job's ready replicas.
@@ -222,17 +243,18 @@ pub struct JobView {
     pub next_steps: Vec<NextStep>,
 }
 
-/// All nodes.
+/// The data of the web console's page that lists all nodes. The server sends this data and its
+/// updates over a WebSocket.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct NodesView {
     /// The nodes, by name.
     pub nodes: BTreeMap<String, NodeLine>,
 }
 
-/// A node in a list.
+/// One node in the web console's list of nodes, with its resource usage.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct NodeLine {
-    /// The node's row in the list of nodes.
+    /// The node's summary, such as its name and state.
     #[serde(flatten)]
     pub row: NodeRow,
     /// The resource usage of the host; absent if its agent is not connected.
@@ -240,10 +262,12 @@ pub struct NodeLine {
     pub used: Option<Used>,
 }
 
-/// A node.
+/// The data of the web console's page about one node. The server sends this data and its updates
+/// over a WebSocket.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct NodeView {
-    /// The node's status; its allocations are in `replicas`.
+    /// The node's status, without the list of allocations. The allocations are in the separate
+    /// field `replicas`.
     pub status: NodeStatus,
     /// The replicas on the node, by allocation.
     pub replicas: BTreeMap<String, AllocationRow>,
@@ -251,23 +275,28 @@ pub struct NodeView {
     pub used: BTreeMap<String, Used>,
 }
 
-/// The nodes, their replicas, and the connections between jobs.
+/// The data of the cluster map in the web console. The map shows the nodes, the replicas on them,
+/// and the network connections between jobs. The server sends this data and its updates over a
+/// WebSocket.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct MapView {
     /// The nodes, by name. Empty without the permission read:node.
     pub nodes: BTreeMap<String, MapHost>,
-    /// The replicas, by `PROJECT/JOB` and allocation.
+    /// The replicas of each job. The outer key is `PROJECT/JOB`, and the inner key is the
+    /// allocation ID.
     pub jobs: BTreeMap<String, BTreeMap<String, MapDot>>,
-    /// Whether replicas of the largest jobs are left out, because there are too many.
+    /// Whether the map is incomplete because there are too many replicas. If so, replicas of the
+    /// largest jobs are left out.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub truncated: bool,
-    /// The jobs with an ongoing incident, as `PROJECT/JOB`.
+    /// The jobs in which a task has failed within the last 15 minutes. Each entry is `PROJECT/JOB`.
     pub unstable: Vec<String>,
     /// Open connections between jobs.
     pub connections: Vec<MapConnection>,
 }
 
-/// A node on the map.
+/// A node on the cluster map in the web console. The map shows the nodes, the replicas on them, and
+/// the network connections between jobs.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct MapHost {
     /// The node's state.
@@ -281,7 +310,8 @@ pub struct MapHost {
     pub used: Option<Used>,
 }
 
-/// A replica on the map.
+/// A replica on the cluster map in the web console. The map shows the nodes, the replicas on them,
+/// and the network connections between jobs.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct MapDot {
     /// The replica number.
@@ -299,30 +329,33 @@ pub struct MapDot {
     pub used: Option<Used>,
 }
 
-/// All imports from ZooKeeper.
+/// The data of the web console's page that lists all imports. An import copies the data of a
+/// ZooKeeper ensemble into orch. The server sends this data and its updates over a WebSocket.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ImportsView {
     /// The imports, by name.
     pub imports: BTreeMap<String, ImportLine>,
 }
 
-/// An import from ZooKeeper.
+/// One import in the web console's list of imports. An import copies the data of a ZooKeeper
+/// ensemble into orch.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ImportLine {
-    /// The import's row in the list of imports.
+    /// The import's summary, such as its name and progress.
     #[serde(flatten)]
     pub row: ZkImportRow,
     /// The operator's next step, in words.
     pub next_step: String,
 }
 
-/// Runs of all workflows.
+/// The data of the web console's page that lists the runs of all workflows. A run is one execution
+/// of a workflow. The server sends this data and its updates over a WebSocket.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct RunsView {
-    /// The runs, by project and ID. If there are more than 1000: those that have not ended, then
-    /// the newest.
+    /// The runs, by project and ID. At most 1000 are included: first the runs that have not ended,
+    /// then the newest of the others.
     pub runs: BTreeMap<String, RunRow>,
-    /// The number of all runs.
+    /// The total number of runs, including those that are left out of `runs`.
     pub total: u32,
     /// Steps that wait for approval.
     pub gates: BTreeMap<String, GateLine>,
@@ -330,7 +363,8 @@ pub struct RunsView {
     pub schedules: BTreeMap<String, ScheduleRow>,
 }
 
-/// A step that waits for approval.
+/// A step that waits for a person's approval. The step belongs to a run of a workflow, and is shown
+/// in the web console's list of runs.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct GateLine {
     /// The owning project.
@@ -339,18 +373,22 @@ pub struct GateLine {
     pub job: String,
     /// The run, for example `release.12`.
     pub id: String,
-    /// The step, without its cells.
+    /// The status of the step that waits for approval. If the step runs once for each combination
+    /// of values in a `matrix`, the details of those executions are not included.
     pub step: StepRow,
 }
 
-/// A run.
+/// The data of the web console's page about one run of a workflow. A run is one execution of the
+/// workflow. The server sends this data and its updates over a WebSocket.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct RunView {
-    /// The run's status; the steps are in `steps`.
+    /// The run's status, without the list of steps. The steps are in the separate field `steps`.
     pub status: RunStatus,
-    /// The run's steps, by position in the job file; their cells are in `cells`.
+    /// The run's steps, by their position in the job file. A step can run once for each combination
+    /// of values in a `matrix`. Those executions are in the separate field `cells`.
     pub steps: BTreeMap<String, StepRow>,
-    /// The cells, by step and number. At most 200 of each step: first those that have not
-    /// succeeded.
+    /// The cells of the run's steps, by step and cell number. A cell is the execution of a step for
+    /// one combination of its `matrix` values. At most 200 cells of each step are included. If a
+    /// step has more, the cells that have not succeeded are chosen first.
     pub cells: BTreeMap<String, BTreeMap<String, CellRow>>,
 }

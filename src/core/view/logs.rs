@@ -7,14 +7,15 @@ use utoipa::IntoParams;
 /// named `status>`.
 pub const COMPARISONS_HEADER: &str = "orch-log-comparisons";
 
-/// Logs of one allocation.
+/// Parameters for reading the logs of one allocation. An allocation is one placement of a job's
+/// replica on a node.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct AllocationLogs {
     /// Whether to keep the stream open and send new lines.
     pub follow: bool,
-    /// Only the last lines, this many [default: all].
+    /// Return only this many of the last lines [default: all].
     pub tail: Option<u32>,
     /// Only lines since this time (RFC 3339).
     pub since: Option<String>,
@@ -22,20 +23,24 @@ pub struct AllocationLogs {
     pub until: Option<String>,
     /// Only this task.
     pub task: Option<String>,
-    /// Only lines that match this regular expression; `tail` counts only these.
+    /// Only lines that match this regular expression. The line limit `tail` then counts only
+    /// matching lines.
     pub grep: Option<String>,
-    /// Whether to ignore case in `grep`.
+    /// Whether the regular expression in the parameter `grep` ignores case.
     pub ignore_case: bool,
     /// Only lines whose fields meet these conditions, with commas between them, for example
     /// `level>=warn,status!=404`. Operators: `=`, `!=`, `<`, `<=`, `>`, `>=`.
     pub r#where: Option<String>,
-    /// The number of lines of context before each match of `grep` and `where`.
+    /// The number of lines of context to include before each line that matches the filters `grep`
+    /// and `where`.
     pub before: Option<u32>,
-    /// The number of lines of context after each match.
+    /// The number of lines of context to include after each line that matches the filters `grep`
+    /// and `where`.
     pub after: Option<u32>,
 }
 
-/// Logs of a job's replicas, merged by timestamp.
+/// Parameters for reading the logs of a job's replicas. The lines of all replicas are returned in
+/// the order of their timestamps.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -44,43 +49,52 @@ pub struct JobLogs {
     pub project: Option<String>,
     /// Only this replica.
     pub index: Option<u32>,
-    /// Only replicas that run this version, including all ended ones that are kept.
+    /// Only replicas that run this version of the job. Ended allocations of this version are
+    /// included, if the cluster still stores those allocations.
     pub version: Option<u64>,
     /// Whether to include ended allocations that were replaced, for example earlier runs of a batch
     /// job.
     pub all: bool,
-    /// Whether to keep the stream open and send new lines, also of replicas placed later.
+    /// Whether to keep the stream open and send new lines. The stream then also includes the lines
+    /// of replicas that are placed later.
     pub follow: bool,
-    /// Only the last lines of each replica, this many [default: all].
+    /// The maximum number of lines to return for each replica. The newest lines are returned
+    /// [default: all].
     pub tail: Option<u32>,
-    /// Only lines since this time (RFC 3339). Unless the stream is followed, replicas that have ended
-    /// since then are read too.
+    /// Only lines since this time (RFC 3339). Unless the parameter `follow` is set, the result also
+    /// includes the logs of replicas that ended after this time.
     pub since: Option<String>,
     /// Only lines up to this time (RFC 3339).
     pub until: Option<String>,
     /// Only this task.
     pub task: Option<String>,
-    /// Only lines that match this regular expression; `tail` counts only these.
+    /// Only lines that match this regular expression. The line limit `tail` then counts only
+    /// matching lines.
     pub grep: Option<String>,
-    /// Whether to ignore case in `grep`.
+    /// Whether the regular expression in the parameter `grep` ignores case.
     pub ignore_case: bool,
     /// Only lines whose fields meet these conditions, with commas between them, for example
     /// `level>=warn,status!=404`. Operators: `=`, `!=`, `<`, `<=`, `>`, `>=`.
     pub r#where: Option<String>,
-    /// The number of lines of context before each match of `grep` and `where`.
+    /// The number of lines of context to include before each line that matches the filters `grep`
+    /// and `where`.
     pub before: Option<u32>,
-    /// The number of lines of context after each match.
+    /// The number of lines of context to include after each line that matches the filters `grep`
+    /// and `where`.
     pub after: Option<u32>,
-    /// The time since which ended replicas are included (RFC 3339), to resume after a disconnect.
+    /// Also include the logs of replicas that ended after this time (RFC 3339). Use this parameter
+    /// when you reconnect, so that you don't miss replicas that ended while you were disconnected.
     pub ended_since: Option<String>,
 }
 
-/// Logs of several jobs, including ended replicas and deleted jobs, merged by timestamp.
+/// Parameters for searching the logs of several jobs. The search includes ended replicas and
+/// deleted jobs. The lines are returned in the order of their timestamps.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct SearchLogs {
-    /// The project [default: with `job`, default; otherwise all whose logs the caller may read].
+    /// The project to search [default: the project `default` if `job` is given; otherwise all
+    /// projects whose logs the caller may read].
     pub project: Option<String>,
     /// The jobs as `NAME` or `PROJECT/NAME`, one parameter for each job [default: all].
     pub job: Vec<String>,
@@ -90,7 +104,8 @@ pub struct SearchLogs {
     pub allocation: Option<String>,
     /// Only tasks with this name.
     pub task: Option<String>,
-    /// Whether to keep the stream open and send new lines, also of replicas placed later.
+    /// Whether to keep the stream open and send new lines. The stream then also includes the lines
+    /// of replicas that are placed later.
     pub follow: bool,
     /// Only lines since this time, inclusive (RFC 3339 with nanoseconds).
     pub since: Option<String>,
@@ -98,17 +113,21 @@ pub struct SearchLogs {
     pub until: Option<String>,
     /// Only lines that match this regular expression.
     pub grep: Option<String>,
-    /// Whether to ignore case in `grep`.
+    /// Whether the regular expression in the parameter `grep` ignores case.
     pub ignore_case: bool,
     /// Only lines whose fields meet these conditions, with commas between them, for example
     /// `level>=warn,status!=404`. Operators: `=`, `!=`, `<`, `<=`, `>`, `>=`.
     pub r#where: Option<String>,
-    /// The number of lines of context before each match of `grep` and `where`.
+    /// The number of lines of context to include before each line that matches the filters `grep`
+    /// and `where`.
     pub before: Option<u32>,
-    /// The number of lines of context after each match.
+    /// The number of lines of context to include after each line that matches the filters `grep`
+    /// and `where`.
     pub after: Option<u32>,
-    /// Only the newest lines of all replicas together, this many, including context.
+    /// Return only this many of the newest lines, counted over all replicas together. Lines of
+    /// context count too.
     pub last: Option<u32>,
-    /// Only the oldest lines, this many; not with `last` or `follow`.
+    /// Return only this many of the oldest lines. This can't be combined with the parameter `last`,
+    /// which asks for the newest lines, or with `follow`, which keeps the stream open.
     pub first: Option<u32>,
 }

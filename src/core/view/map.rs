@@ -7,10 +7,11 @@ use super::allocation::AllocationState;
 use super::node::NodeRowState;
 use super::time::Time;
 
-/// The nodes, replicas and connections at one point in time.
+/// The response with the cluster map at one point in time. The map shows the nodes, the replicas on
+/// them, and the network connections between jobs.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct MapReply {
-    /// The time of the sample; one is taken every 15 seconds.
+    /// The point in time that this map shows. orch records the data for the map every 15 seconds.
     pub at: Time,
     /// The nodes, ordered by name.
     pub nodes: Vec<MapNode>,
@@ -18,12 +19,13 @@ pub struct MapReply {
     pub replicas: Vec<MapReplica>,
     /// Open and recent connections between jobs.
     pub connections: Vec<MapConnection>,
-    /// The reasons why data is missing.
+    /// The reasons why data is missing from the map.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub gaps: Vec<String>,
 }
 
-/// A node.
+/// A node on the cluster map. The map shows the nodes, the replicas on them, and the network
+/// connections between jobs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MapNode {
     /// The node's name.
@@ -32,7 +34,8 @@ pub struct MapNode {
     pub state: NodeRowState,
 }
 
-/// A replica.
+/// A replica on the cluster map. The map shows the nodes, the replicas on them, and the network
+/// connections between jobs.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 pub struct MapReplica {
     /// The project.
@@ -41,7 +44,7 @@ pub struct MapReplica {
     pub job: String,
     /// The replica number.
     pub index: u32,
-    /// The allocation.
+    /// The ID of the replica's allocation, for example `a17`.
     pub id: String,
     /// The replica's node.
     pub node: String,
@@ -51,21 +54,26 @@ pub struct MapReplica {
     pub state: AllocationState,
 }
 
-/// The connections from the replicas of a job to one destination.
+/// The network connections from the replicas of one job to one destination, on the cluster map. The
+/// map shows the nodes, the replicas on them, and the network connections between jobs.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub struct MapConnection {
-    /// The project of the connecting job; empty for `(proxy)`.
+    /// The project of the job that opens the connections. Empty if `job` is the placeholder
+    /// `(proxy)`.
     pub project: String,
-    /// The connecting job, or `(proxy)` for clients of proxies that are not known to be a job.
+    /// The job that opens the connections. The value is the placeholder `(proxy)` if clients
+    /// connect through a proxy, and orch can't tell to which job these clients belong.
     pub job: String,
-    /// The destination: `PROJECT/JOB`, an address outside of the cluster, or `(proxy)` if the service
-    /// behind a proxy is not known.
+    /// The destination of the connections: a job as `PROJECT/JOB`, or an address outside of the
+    /// cluster. It is `(proxy)` if the connections go to a proxy, and orch doesn't know to which
+    /// service the proxy forwards them.
     pub to: String,
     /// Number of established connections.
     pub open: u64,
     /// Number of connection attempts that the destination has not answered yet.
     pub unanswered: u64,
-    /// Number of connections that were closed in the last minute; a lower bound for busy replicas.
+    /// The number of connections that were closed in the last minute. If the job's replicas are
+    /// busy, the true number may be higher than this count.
     #[serde(default)]
     pub recent: u64,
     /// Whether some of the connections pass through a proxy.

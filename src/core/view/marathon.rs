@@ -6,34 +6,38 @@ use utoipa::ToSchema;
 
 use super::time::Time;
 
-/// Warnings about the use of Marathon's API.
+/// The response with warnings about how orch's Marathon-compatible API is being used.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub struct MarathonStatus {
-    /// Callers without a token in the last day, the latest first; needs `read:server`.
+    /// The callers that used the Marathon-compatible API without a token in the last day. The most
+    /// recent caller comes first. You need the permission `read:server` to see this list.
     pub anonymous: Vec<AnonymousCaller>,
-    /// Jobs with fields of their app or pod that are not honoured, as `orch status` takes them.
+    /// The jobs for which orch does not apply the Marathon app or pod definition exactly as sent.
+    /// Each entry is a job's name, in the form that the command `orch status` accepts.
     pub unmet: Vec<String>,
 }
 
-/// A caller without a token.
+/// A client that has called orch's Marathon-compatible API without a token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AnonymousCaller {
     /// The caller's IP address.
     pub from: String,
-    /// The time of the caller's last recorded request; one is recorded every ten minutes.
+    /// The time of the caller's last recorded request. orch records at most one request per caller
+    /// every ten minutes.
     pub at: Time,
     /// The method and path of the caller's last recorded request.
     pub request: String,
-    /// The role that the caller had; absent: it was refused.
+    /// The role (a named set of permissions) that orch granted to the caller for its last recorded
+    /// request. Absent if the request was refused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<String>,
 }
 
-/// The Marathon definition of a migrated job.
+/// A request to store the Marathon definition of a job that was migrated from Marathon to orch.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DeclareRequest {
-    /// The app or pod, as Marathon's API has it.
+    /// The definition of the app or pod, in the JSON format of Marathon's API.
     #[schema(value_type = Object)]
     pub definition: Map<String, Value>,
 }

@@ -3,39 +3,48 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// A network with `scope: cluster`.
+/// A cluster network, as the API returns it. A cluster network is an overlay network across nodes.
+/// Job files declare one with `scope: cluster`. The allocations on the network are called its
+/// members.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct NetworkRow {
     /// The owning project.
     pub project: String,
     /// The network's name in job files.
     pub name: String,
-    /// The allocations on the network, by address.
+    /// The allocations on the network, ordered by their IP addresses.
     pub members: Vec<NetworkMemberRow>,
-    /// The service addresses of jobs and of their replicas.
+    /// The network's service addresses: stable IP addresses that each lead to the ready replicas of
+    /// a job, or to one particular replica.
     #[serde(default)]
     pub services: Vec<NetworkServiceRow>,
-    /// The jobs that the network's members admit, as `PROJECT/JOB`.
+    /// The jobs that are not on this network, but may connect to the network's allocations. Each
+    /// job is written as `PROJECT/JOB`. A job on the network grants such access with the key
+    /// `allow` in its job file.
     pub allow: Vec<String>,
     /// Warnings about what needs attention.
     pub warnings: Vec<String>,
 }
 
-/// An address that stays, and leads to the ready replicas of a job.
+/// A service address on a cluster network. A service address is a stable IP address that leads to
+/// the ready replicas of a job. A cluster network is an overlay network across nodes.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct NetworkServiceRow {
     /// The job's name.
     pub job: String,
     /// The address.
     pub address: String,
-    /// The names that resolve to the address.
+    /// The DNS names that resolve to this service address.
     pub names: Vec<String>,
-    /// The replica that the address leads to while that is ready; none if it leads to all.
+    /// The number of the replica, if this address is for a single replica. The address leads to
+    /// that replica while the replica is ready. Null if the address leads to all ready replicas of
+    /// the job.
     #[serde(default)]
     pub replica: Option<u32>,
 }
 
-/// An allocation on a cluster network.
+/// An allocation that is attached to a cluster network. A cluster network is an overlay network
+/// across nodes.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct NetworkMemberRow {
     /// The job's name.
@@ -46,54 +55,66 @@ pub struct NetworkMemberRow {
     pub allocation: String,
     /// The allocation's node.
     pub node: String,
-    /// The allocation's address on all its cluster networks.
+    /// The allocation's IP address. An allocation that has joined several cluster networks has the
+    /// same address on all of these networks.
     pub address: String,
-    /// The allocation's further names.
+    /// The further DNS names of the allocation on this network, besides the name of its job.
     pub aliases: Vec<String>,
-    /// Whether the job's name resolves to this allocation.
+    /// Whether the allocation is ready for traffic. The job's DNS name leads only to allocations
+    /// that are ready.
     pub ready: bool,
 }
 
-/// The nodes' part in cluster networks.
+/// The response that lists the WireGuard tunnels of the nodes. The tunnels carry the traffic of
+/// cluster networks. A cluster network is an overlay network across nodes.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct TunnelList {
     /// The address range of all cluster networks.
     pub range: String,
-    /// All nodes, by name.
+    /// The tunnel of each node, ordered by the node's name.
     pub items: Vec<TunnelRow>,
 }
 
-/// One node's part in cluster networks.
+/// The WireGuard tunnel and the IP addresses that one node uses for cluster networks. A cluster
+/// network is an overlay network across nodes.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct TunnelRow {
     /// The node.
     pub node: String,
-    /// The tunnel's backend: `kernel` or `userspace`; none if the node can't take part.
+    /// The WireGuard implementation that the node uses: `kernel` or `userspace`. Null if the node
+    /// can't take part in cluster networks.
     pub backend: Option<String>,
-    /// The node's block of addresses; none while it needs none.
+    /// The block of IP addresses from which the node's allocations get their addresses. Null as
+    /// long as the node needs no block.
     pub block: Option<String>,
     /// The UDP port of the node's tunnel.
     pub port: Option<u16>,
     /// The public key of the node's tunnel, in Base64.
     pub public_key: Option<String>,
-    /// The number of addresses of the node's allocations that have not ended.
+    /// The number of IP addresses that the node's allocations currently use. Ended allocations are
+    /// not counted.
     pub addresses: usize,
-    /// The number of addresses of ended allocations, which are not free yet.
+    /// The number of IP addresses that belonged to allocations which have ended, and that can't be
+    /// reused yet.
     pub held: usize,
-    /// The reason why the node takes no further members, or can't be reached.
+    /// A description of the node's problem with cluster networks. The text says why no further
+    /// allocations on the node can join such a network, or why the node can't be reached.
     pub problem: Option<String>,
 }
 
-/// The result of testing the path from one node to another.
+/// The result of a connectivity test between two nodes. The test checks whether the traffic of
+/// cluster networks gets from one node to the other. A cluster network is an overlay network across
+/// nodes.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct PathRow {
     /// The sending node.
     pub from: String,
-    /// The peer, or the sending node itself for a fault within its host; none if the test could not
+    /// The node to which the test traffic was sent. If the test has found a fault on the sending
+    /// node itself, the value is instead the name of the sending node. Null if the test could not
     /// run.
     pub to: Option<String>,
     /// The round trip in microseconds, if the path works.
     pub round_trip_micros: Option<u64>,
-    /// The problem, and its likely cause.
+    /// What is wrong with the connection between the two nodes, and the likely cause.
     pub problem: Option<String>,
 }

@@ -11,35 +11,40 @@ use super::time::Time;
 use crate::model::node::NodeState;
 use crate::open_enum::open_enum;
 
-/// A node in a list.
+/// The summary of a node, as the list of nodes returns it. A node is a host that runs an agent.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct NodeRow {
     /// The node's name, chosen by the operator.
     pub name: String,
-    /// The ID of the data directory of the node's agent, as 16 hexadecimal digits.
+    /// The ID that identifies the agent's data directory on this node, as 16 hexadecimal digits.
+    /// The ID is stored in that directory.
     pub id: String,
-    /// The node's state; `degraded`: its host has a fault; `suspect`: heartbeats are missing.
+    /// The node's state. `degraded` means that the node's host has a fault. `suspect` means that
+    /// heartbeats from the node's agent are missing, but the node does not count as lost yet.
     pub state: NodeRowState,
-    /// The reason for the state; empty when ready.
+    /// The reason why the node is in its current state. Empty if the node is ready.
     pub reason: String,
-    /// A stable code for `reason`, if it has one.
+    /// A stable, machine-readable code for the reason why the node is in its current state, if that
+    /// reason has a code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
     /// Whether new work may be placed on the node.
     pub eligible: bool,
-    /// The node's class, chosen by the operator; may be empty.
+    /// The node's class. This is a label that the operator chooses to group nodes. May be empty.
     pub class: String,
     /// The address at which the node's ports are published.
     pub address: String,
-    /// Detected attributes and those set by the operator.
+    /// The node's attributes, by name. They include those that the agent has detected, and those
+    /// that the operator has set.
     pub attributes: BTreeMap<String, String>,
-    /// Total resources for jobs.
+    /// The total resources that the node offers to jobs.
     pub resources: Resources,
-    /// Reserved resources.
+    /// The resources that the allocations on the node have reserved.
     pub allocated: Resources,
     /// The number of allocations that have not ended.
     pub allocations: u32,
-    /// Available runtimes: `docker`, `process`.
+    /// The ways in which the node can run tasks: `docker` for containers, and `process` for
+    /// processes of the host.
     pub runtimes: Vec<String>,
     /// The version of the node's agent.
     pub version: String,
@@ -47,8 +52,9 @@ pub struct NodeRow {
     pub registered_at: Time,
     /// The time of the last change of the node's state.
     pub state_since: Time,
-    /// The end of the node's probation: it was lost too often, or its starts fail, and it gets no
-    /// new work until then.
+    /// The time when the node's probation ends, if the node is on probation. During probation, a
+    /// node gets no new replicas. A node is put on probation if it was lost too often, or if tasks
+    /// failed to start there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub probation_until: Option<Time>,
     /// The time when the node's agent last sent a heartbeat; absent if unknown, for example after a
@@ -58,14 +64,19 @@ pub struct NodeRow {
 }
 
 open_enum! {
-    /// The state of a node.
+    /// The state of a node. `ready`: the node's agent is connected. `probation`: the node gets no
+    /// new replicas for a while, because the node was lost too often or tasks failed to start
+    /// there. `degraded`: the host has a fault, such as a nearly full disk. `draining`: the node's
+    /// replicas are being moved away. `suspect`: the agent's heartbeats are missing. `lost`: the
+    /// heartbeats have been missing for longer than the node timeout. `left`: the agent has stopped
+    /// all tasks and signed off.
     NodeRowState {
         Ready = "ready",
         Probation = "probation",
-        /// Its host has a fault.
+        /// The node's host has a fault, such as a nearly full disk.
         Degraded = "degraded",
         Draining = "draining",
-        /// Heartbeats are missing, but it is not lost yet.
+        /// The node's heartbeats are missing, but the node does not count as lost yet.
         Suspect = "suspect",
         Lost = "lost",
         Left = "left",
@@ -82,55 +93,63 @@ impl From<NodeState> for NodeRowState {
     }
 }
 
-/// The details of a node.
+/// The response with the details of one node. A node is a host that runs an agent.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct NodeStatus {
-    /// The node's row in the list of nodes.
+    /// The node's summary, with the same fields as in the list of nodes.
     #[serde(flatten)]
     pub row: NodeRow,
-    /// The names of the capabilities of the node's agent; absent for releases up to 0.4, and below
-    /// format 5.
+    /// The names of the features that the node's agent supports. Absent if the agent runs orch 0.4
+    /// or older. Also absent until the cluster uses storage format 5. The cluster has that format
+    /// once all servers run orch 0.5 or later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub capabilities: Option<Vec<String>>,
-    /// Directories from which host paths may be mounted.
+    /// The directories of the node's host under which jobs may mount files and directories.
     pub volume_roots: Vec<String>,
-    /// First and last host port for jobs.
+    /// The first and the last port of the range from which jobs get their ports on the node's host.
     #[schema(value_type = Vec<u16>)]
     pub port_range: (u16, u16),
     /// The node's drain; absent if it is not draining.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drain: Option<DrainRow>,
-    /// The anonymous volumes that a drain without `move_volumes` leaves behind, or would, and the
-    /// services whose image may change with their move.
+    /// Warnings about what would happen in a drain, which moves this node's replicas to other
+    /// nodes. Some warnings name anonymous (unnamed) volumes. Such volumes stay behind unless the
+    /// drain request sets `move_volumes`. Other warnings name services that may get a different
+    /// image on another node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub drain_warnings: Vec<String>,
-    /// The last measured usage; absent if its agent is not connected.
+    /// The node's last measured resource usage. Absent if the node's agent is not connected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub usage: Option<NodeUsage>,
     /// The node's allocations that have not ended.
     pub placed: Vec<AllocationRow>,
 }
 
-/// The drain of a node.
+/// The progress of a node's drain, in the node's status. A drain moves replicas off a node, for
+/// example before maintenance.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DrainRow {
     /// The time when the drain started.
     pub since: Time,
-    /// When everything left is stopped at once; absent: never.
+    /// The time when all allocations that are still on the node are stopped at once. Absent if the
+    /// drain has no deadline.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline: Option<Time>,
-    /// Whether the deadline has passed.
+    /// Whether the drain's deadline has passed. At the deadline, all allocations that are still on
+    /// the node are stopped.
     #[serde(default)]
     pub overdue: bool,
-    /// Allocations that have not ended yet, those that can't move first.
+    /// The allocations on the node that have not ended yet. Those that can't move are listed first.
     #[serde(default)]
     pub left: Vec<DrainLeft>,
-    /// The volumes that follow the drain, and have not arrived yet; the first 50.
+    /// The volumes that the drain moves to other nodes, and that have not arrived there yet. Only
+    /// the first 50 are listed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<crate::volume_move::DrainVolume>,
 }
 
-/// An allocation that is left on a draining node.
+/// An allocation that is still on a draining node. A drain moves replicas off a node, for example
+/// before maintenance.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DrainLeft {
     /// The allocation.
@@ -138,17 +157,19 @@ pub struct DrainLeft {
     /// The allocation's replica, for example `db.0`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replica: Option<String>,
-    /// The replica and why it is left: `db.0 stays: its data (volume pg) is on n1`.
+    /// The replica's name and the reason why it is still on the node, for example
+    /// `db.0 stays: its data (volume pg) is on n1`.
     pub message: String,
-    /// Whether the allocation will move or stop by itself; others are stopped at the deadline, if
-    /// there is one.
+    /// Whether the drain will move or stop the allocation without waiting for the drain's deadline.
+    /// If false, the allocation runs until it ends by itself, or until that deadline passes.
     pub moves: bool,
-    /// Whether the allocation has no replacement yet: the deadline would stop it without one.
+    /// Whether the allocation belongs to a service and has no replacement on another node yet. If
+    /// the drain's deadline passed now, the allocation would be stopped without a replacement.
     #[serde(default)]
     pub alone: bool,
 }
 
-/// The resource usage of a node.
+/// The last measured resource usage of a node, in the node's status.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct NodeUsage {
     /// Cores in use.
@@ -157,26 +178,30 @@ pub struct NodeUsage {
     pub memory_used: u64,
     /// Disk space in use, in bytes.
     pub disk_used: u64,
-    /// Running containers and processes of orch.
+    /// The number of containers and processes that orch is running on the node.
     pub containers_running: u32,
 }
 
-/// A request to change whether a node is eligible for new work.
+/// A request to allow or forbid the placement of new replicas on a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct EligibilityRequest {
-    /// Whether the node accepts new work; `true` also ends a drain.
+    /// Whether new replicas may be placed on the node. If the node is being drained (emptied of
+    /// replicas), `true` also ends the drain.
     pub eligible: bool,
 }
 
-/// A request to drain a node.
+/// A request to drain a node. A drain moves replicas off a node, for example before maintenance.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DrainRequest {
-    /// The time after which everything left is stopped at once, for example `10m` [default: never].
+    /// How long the drain may take, for example `10m`. After that, all allocations that are still
+    /// on the node are stopped at once [default: never].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline: Option<String>,
-    /// Whether to move all named volumes with their jobs, not only those with `move: auto`.
+    /// Whether to move the data of named volumes to other nodes together with their jobs. If true,
+    /// all named volumes move, except those that job files mark as `disposable`. If false, only the
+    /// volumes that job files mark with `move: auto` move.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub move_volumes: bool,
 }

@@ -10,7 +10,9 @@ use super::open_enum::open_enum;
 use super::time::Time;
 use crate::model::notification::ReceiverKind;
 
-/// The owner of a receiver or a silence.
+/// Parameters that select the project to which a receiver or a silence belongs. A receiver is a
+/// destination for notifications about alerts, such as a webhook or email addresses. A silence
+/// mutes the notifications of matching alerts for some time.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -20,23 +22,26 @@ pub struct NotificationOwner {
     pub project: Option<String>,
 }
 
-/// The destination of notifications. It is stored sealed, and never returned.
+/// Where and how notifications about alerts are sent, in a request to create or replace a receiver.
+/// A receiver is a destination for such notifications, such as a webhook or email addresses. These
+/// settings are stored encrypted, and the API never returns them.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ReceiverDestination {
     /// The receiver's type.
     #[serde(rename = "type")]
     pub kind: ReceiverType,
-    /// The URL, for all types but `email` [default for `pagerduty`: its Events API].
+    /// The URL to which notifications are sent. It applies to every type of receiver except `email`
+    /// [default for `pagerduty`: PagerDuty's Events API].
     pub url: String,
     /// The recipients of mail.
     pub email: Vec<String>,
     /// The mail server, as HOST:PORT.
     pub smtp: String,
-    /// The sender [default: the first recipient].
+    /// The sender's address in notification emails [default: the first recipient].
     pub smtp_from: String,
-    /// The encryption of mail: `starttls`, `tls` or `none` [default: tls on port 465, none on
-    /// loopback, else starttls].
+    /// How the connection to the mail server is encrypted: `starttls`, `tls` or `none` [default:
+    /// tls if the server's port is 465, none for a loopback address, otherwise starttls].
     pub smtp_tls: String,
     /// The user at the mail server.
     pub smtp_user: String,
@@ -48,13 +53,17 @@ pub struct ReceiverDestination {
     /// Further headers of each request, for example `Authorization`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub headers: BTreeMap<String, String>,
-    /// The template of a webhook's body [default: Alertmanager's JSON].
+    /// A Go template for the body of each request that orch sends to a webhook [default: the JSON
+    /// that Prometheus Alertmanager sends].
     #[serde(skip_serializing_if = "String::is_empty")]
     pub template: String,
-    /// The template of the URL that gets a webhook's resolutions [default: `url`].
+    /// The URL that orch calls when alerts are resolved, written as a template. This setting
+    /// applies to receivers of the type `webhook` [default: the same URL as for firing alerts, in
+    /// `url`].
     #[serde(skip_serializing_if = "String::is_empty")]
     pub resolve_url: String,
-    /// The console's address in links [default: that of the server that sends].
+    /// The address of orch's web console, used for links in notifications [default: the address of
+    /// the server that sends the notification].
     #[serde(skip_serializing_if = "String::is_empty")]
     pub console_url: String,
 }
@@ -66,7 +75,9 @@ impl fmt::Debug for ReceiverDestination {
 }
 
 open_enum! {
-    /// The type of a receiver of notifications.
+    /// The type of a receiver. A receiver is a destination for notifications about alerts, such as
+    /// a webhook or email addresses. A `heartbeat` receiver gets a POST at regular intervals. It is
+    /// meant for an outside service that raises an alarm when these requests stop.
     ReceiverType {
         Webhook = "webhook",
         PagerDuty = "pagerduty",
@@ -90,35 +101,41 @@ impl From<ReceiverKind> for ReceiverType {
     }
 }
 
-/// The settings of a receiver.
+/// A request to create or replace a receiver. A receiver is a destination for notifications about
+/// alerts, such as a webhook or email addresses.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct PutReceiver {
     /// The destination of the receiver's notifications.
     pub destination: ReceiverDestination,
-    /// Whether to allow a host name that resolves to a loopback address.
+    /// Whether the destination may have a host name that resolves to a loopback address.
     pub local: bool,
-    /// The labels that an alert must all have for the receiver to get it.
+    /// Labels that select the alerts for this receiver. The receiver gets only the alerts that have
+    /// all of these labels.
     pub matchers: BTreeMap<String, String>,
-    /// Further conditions in Alertmanager's syntax, for example `severity=~"page|critical"`.
+    /// Conditions on an alert's labels, in Alertmanager's syntax, for example
+    /// `severity=~"page|critical"`. The receiver gets only the alerts that meet these conditions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub filters: Vec<String>,
     /// The labels by which alerts are grouped: alerts with the same values share a notification
     /// [default: alertname, project].
     pub group_by: Option<Vec<String>>,
-    /// How long a change waits for others of its group [default: 5s].
+    /// How long orch delays a notification after an alert has changed. If other alerts of the same
+    /// group change during this delay, they go into the same notification [default: 5s].
     pub group_wait: Option<String>,
-    /// The time between notifications about changes of a group [default: 30s].
+    /// The minimum time between two notifications about changes in the same group of alerts
+    /// [default: 30s].
     pub group_interval: Option<String>,
-    /// The time after which a notification is repeated [default: 4h; for alertmanager and
-    /// heartbeat: 1m].
+    /// The time after which a notification is sent again [default: 4h; 1m for receivers of the
+    /// types alertmanager and heartbeat].
     pub repeat_interval: Option<String>,
 }
 
-/// A receiver.
+/// The settings and the delivery status of a receiver, as the API returns them. A receiver is a
+/// destination for notifications about alerts, such as a webhook or email addresses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ReceiverRow {
-    /// The receiver's project; none: it gets all alerts of the cluster.
+    /// The project whose alerts the receiver gets. Null if it gets all alerts of the cluster.
     pub project: Option<String>,
     /// The receiver's name.
     pub name: String,
@@ -127,55 +144,69 @@ pub struct ReceiverRow {
     pub kind: ReceiverType,
     /// The state of deliveries to the receiver.
     pub state: ReceiverState,
-    /// The labels that an alert must all have for the receiver to get it.
+    /// Labels that select the alerts for this receiver. The receiver gets only the alerts that have
+    /// all of these labels.
     pub matchers: BTreeMap<String, String>,
-    /// Further conditions in Alertmanager's syntax, for example `severity=~"page|critical"`.
+    /// Conditions on an alert's labels, in Alertmanager's syntax, for example
+    /// `severity=~"page|critical"`. The receiver gets only the alerts that meet these conditions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub filters: Vec<String>,
-    /// The labels by which alerts are grouped.
+    /// The names of the labels by which alerts are grouped. Alerts with the same values for these
+    /// labels share a notification.
     pub group_by: Vec<String>,
-    /// How long a change waits for others of its group.
+    /// How long orch delays a notification after an alert has changed. If other alerts of the same
+    /// group change during this delay, they go into the same notification.
     pub group_wait: String,
-    /// The time between notifications about changes of a group.
+    /// The minimum time between two notifications about changes in the same group of alerts.
     pub group_interval: String,
     /// The time after which a notification is repeated.
     pub repeat_interval: String,
-    /// The number of alerts whose firing or resolution is not delivered, suppressed ones included.
+    /// The number of alerts that have fired or were resolved, but have not been reported to the
+    /// receiver yet. The number includes alerts whose notifications are muted, for example by a
+    /// silence.
     pub queued: u64,
-    /// The number of resolved alerts that did not fit into the receiver's queue.
+    /// The number of notifications that orch discarded because the receiver's queue was full. These
+    /// notifications would have reported that an alert is resolved.
     pub dropped: u64,
-    /// The time of the last delivery.
+    /// The time when a notification was last delivered to the receiver.
     pub delivered_at: Option<Time>,
-    /// The time of the last failure.
+    /// The time when the delivery of a notification to the receiver last failed.
     pub failed_at: Option<Time>,
     /// The reason why the receiver is failing.
     pub error: Option<String>,
-    /// Warnings about conditions that probably don't select what was meant.
+    /// Warnings about likely mistakes in the conditions that select alerts by label. A condition
+    /// with such a mistake does not select the intended alerts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
 
 open_enum! {
-    /// Whether notifications reach a receiver.
+    /// Whether notifications about alerts reach a receiver. `unused`: nothing was delivered to the
+    /// receiver yet. `healthy`: deliveries succeed. `failing`: deliveries fail. `paused`:
+    /// deliveries were paused when the cluster's state was restored from a snapshot.
     ReceiverState {
-        /// Nothing was delivered to it yet.
+        /// No notification was delivered to the receiver yet.
         Unused = "unused",
         Healthy = "healthy",
         Failing = "failing",
-        /// A restore has paused it.
+        /// Deliveries to the receiver were paused when the cluster's state was restored from a
+        /// snapshot.
         Paused = "paused",
     }
 }
 
-/// A new silence.
+/// A request to create a silence. A silence mutes the notifications of matching alerts for some
+/// time.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct PutSilence {
-    /// The name of the alerts; empty: any.
+    /// The name of the alerts to silence. If it is empty, alerts of any name match.
     pub alert: String,
-    /// The labels that an alert must all have to be silenced.
+    /// Labels that select the alerts to silence. Only the alerts that have all of these labels are
+    /// silenced.
     pub matchers: BTreeMap<String, String>,
-    /// Further conditions in Alertmanager's syntax, for example `severity=~"page|critical"`.
+    /// Conditions on an alert's labels, in Alertmanager's syntax, for example
+    /// `severity=~"page|critical"`. Only the alerts that meet these conditions are silenced.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub filters: Vec<String>,
     /// The time when the silence begins [default: now].
@@ -183,36 +214,40 @@ pub struct PutSilence {
     pub starts_at: Option<Time>,
     /// How long the silence lasts, for example 2h.
     pub duration: String,
-    /// The reason.
+    /// The reason for the silence, as free text.
     pub comment: String,
 }
 
-/// A silence.
+/// A silence, as the API returns it. A silence mutes the notifications of matching alerts for some
+/// time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SilenceRow {
     /// The silence's ID.
     pub id: u64,
-    /// The silence's project; none: it applies to the whole cluster.
+    /// The project whose alerts are silenced. Null if the silence applies to the whole cluster.
     pub project: Option<String>,
-    /// The name of the alerts; empty: any.
+    /// The name of the alerts that are silenced. If it is empty, alerts of any name match.
     pub alert: String,
-    /// The labels that an alert must all have to be silenced.
+    /// Labels that select the alerts to silence. Only the alerts that have all of these labels are
+    /// silenced.
     pub matchers: BTreeMap<String, String>,
-    /// Further conditions in Alertmanager's syntax, for example `severity=~"page|critical"`.
+    /// Conditions on an alert's labels, in Alertmanager's syntax, for example
+    /// `severity=~"page|critical"`. Only the alerts that meet these conditions are silenced.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub filters: Vec<String>,
-    /// The time when the silence begins; absent if that was at once.
+    /// The time when the silence begins. Absent if it began as soon as it was created.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub starts_at: Option<Time>,
     /// The time when the silence expires.
     pub until: Time,
     /// The caller that created the silence.
     pub created_by: String,
-    /// The reason.
+    /// The reason for the silence, as its creator gave it.
     pub comment: String,
     /// The number of firing alerts that the silence matches.
     pub firing: u64,
-    /// Warnings about conditions that probably don't select what was meant.
+    /// Warnings about likely mistakes in the conditions that select alerts by label. A condition
+    /// with such a mistake does not select the intended alerts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }

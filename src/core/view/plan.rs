@@ -7,29 +7,33 @@ use utoipa::ToSchema;
 
 use super::job::{FieldChange, Unplaced};
 
-/// The plan of a job file.
+/// The response to a request to plan a job file. A plan is a dry run that shows what submitting a
+/// job file would change.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct PlanReply {
     /// The plans of the jobs, one per document of the job file, in order.
     pub jobs: Vec<JobPlan>,
 }
 
-/// The plan of one job.
+/// The plan for one job of a job file. A plan is a dry run that shows what submitting a job file
+/// would change.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JobPlan {
     /// The owning project.
     pub project: String,
     /// The job's name in its project.
     pub job: String,
-    /// The job's type: `service`, `batch` or `system`.
+    /// The job's type: `service`, `batch`, `system` or `workflow`.
     pub r#type: String,
-    /// The action on the job: `create`, `update`, `start` (it is stopped or finished) or `none`.
+    /// What the submission would do to the job. `create`: the job is new. `update`: the job would
+    /// change. `start`: the job is stopped or finished, and would start again. `none`: nothing
+    /// would change.
     pub action: String,
     /// The job's current version; 0 if it does not exist.
     pub version_now: u64,
     /// The job's version after the submission.
     pub version_then: u64,
-    /// Whether running replicas are unaffected.
+    /// Whether the change would apply without replacing the replicas that are running.
     pub in_place: bool,
     /// The changed fields.
     pub changes: Vec<FieldChange>,
@@ -42,54 +46,65 @@ pub struct JobPlan {
     pub unplaced: Option<Unplaced>,
     /// Warnings, for example that no node fits the job.
     pub warnings: Vec<String>,
-    /// The job's named volumes that the cluster has no record of, and that start empty unless their
-    /// node has them already.
+    /// The job's named volumes that are new to the cluster. Such a volume starts empty, unless a
+    /// volume of that name already exists on the node where the job runs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub new_volumes: Vec<String>,
-    /// The images that the job's first nodes would run; for a workflow or unplaced replicas, those of
-    /// the nodes that could get them. Names that a registry resolves at each start are left out.
+    /// The container images that the job would run, for each node. The list covers the nodes on
+    /// which the first replicas would be placed. For a workflow, or for replicas that get no node,
+    /// the list covers the nodes that could run the job. The list omits any image whose name orch
+    /// looks up at a registry each time a task starts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub images: Vec<PlannedImage>,
 }
 
-/// The image that a node would run under a name.
+/// The container image that one node would use for an image name in the job file. It is part of a
+/// plan. A plan is a dry run that shows what submitting a job file would change.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub struct PlannedImage {
-    /// The name in the job file.
+    /// The image's name, as written in the job file.
     pub name: String,
     /// The node.
     pub node: String,
-    /// The image's ID, which differs between image stores; absent if there is a problem.
+    /// The image's ID on the node. The same image can have another ID on a node whose container
+    /// engine stores images differently. Absent if orch can't tell which image the node would use.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
     /// The image's digest in its registry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<String>,
-    /// A hash of the image's layers and configuration, which is the same in all image stores.
+    /// A hash of the image's layers and configuration. The hash is the same on all nodes, even if
+    /// the nodes' container engines store images in different ways.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fingerprint: Option<String>,
-    /// Why the image is not known, for example that the node lacks it.
+    /// The reason why orch can't tell which image the node would use, for example that the node
+    /// lacks the image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
 }
 
-/// What submitting a job file would do to the data of its jobs.
+/// The response to a dry run that checks a job file's effect on volumes. The dry run reports what
+/// submitting the file would mean for the data in the jobs' volumes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VolumePlanReply {
-    /// A warning for each volume whose data a job would no longer get.
+    /// A warning for each volume whose data would no longer be available to its job after the
+    /// submission.
     pub warnings: Vec<String>,
 }
 
-/// What would keep the jobs of a job file from starting.
+/// The response to a dry run that checks what would keep the jobs of a job file from starting.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub struct StartPlanReply {
-    /// Why no node could run a job or one of its steps; empty if each fits a node.
+    /// The reasons why no node could run a job, or a step of a workflow. Empty if every job and
+    /// step fits on some node.
     pub placement: Vec<String>,
-    /// Why the triggers of a job would start no run, for example since it is paused.
+    /// The reasons why a workflow's triggers, such as its schedule, would start no run, for example
+    /// because the workflow is paused.
     pub triggers: Vec<String>,
 }
 
-/// A replica that would be placed.
+/// A replica that would be placed on a node, in a plan. A plan is a dry run that shows what
+/// submitting a job file would change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PlannedPlacement {
     /// The job.
@@ -100,12 +115,13 @@ pub struct PlannedPlacement {
     pub node: String,
     /// The host port of each named port.
     pub ports: BTreeMap<String, u16>,
-    /// The allocation that it would replace.
+    /// The ID of the existing allocation that the new placement would replace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaces: Option<String>,
 }
 
-/// An allocation that would be stopped.
+/// An allocation that would be stopped, in a plan. A plan is a dry run that shows what submitting a
+/// job file would change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PlannedStop {
     /// The job.
@@ -116,6 +132,6 @@ pub struct PlannedStop {
     pub index: u32,
     /// The node.
     pub node: String,
-    /// The reason.
+    /// The reason why the allocation would be stopped.
     pub reason: String,
 }

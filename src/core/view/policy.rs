@@ -8,18 +8,23 @@ use crate::jobfile::writer::duration;
 use crate::model::policy::{Policy, PolicyCheck, PolicyRule};
 use crate::model::quota::Measure;
 
-/// A policy, as its file has it.
+/// An admission policy, as the API returns it. An admission policy has rules that a job must meet
+/// to be accepted. The fields are those of the policy's file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PolicyRow {
     /// The policy's name.
     pub policy: String,
-    /// The project whose jobs the policy concerns; absent: all.
+    /// The project to whose jobs the policy applies. Absent if it applies to all projects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
-    /// The policy's rules.
+    /// The policy's rules. Each rule is an object as in the policy's file, for example
+    /// `{"min_replicas": 2}`. A rule may have the key `message`, with a text to show when the rule
+    /// refuses a job.
     #[schema(value_type = Vec<Object>)]
     pub rules: Vec<Map<String, Value>>,
-    /// The scanner that has to allow each image.
+    /// The external image scanner that must approve each image of a job, if the policy has a
+    /// scanner. The object has the keys `url`, `timeout` and `silent`. The key `silent` says what
+    /// orch does with the job if the scanner gives no valid answer: `allow` or `refuse`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>)]
     pub scanner: Option<Value>,
@@ -65,29 +70,35 @@ fn rule(rule: &PolicyRule) -> Map<String, Value> {
     std::iter::once((key.to_owned(), value)).chain(message).collect()
 }
 
-/// The project whose policies a request is about.
+/// Parameters of a request about admission policies. They select the project to which the policies
+/// apply. An admission policy has rules that a job must meet to be accepted.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct PolicyQuery {
-    /// The project, if the file names none [default: all projects].
+    /// The project to which the policies apply, if the policy file names no project [default: all
+    /// projects].
     pub project: Option<String>,
 }
 
-/// The existing jobs that policies would refuse.
+/// The response to a test of admission policies. An admission policy has rules that a job must meet
+/// to be accepted. The test reports which existing jobs the policies would refuse.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PolicyTest {
-    /// The number of jobs that the policies concern.
+    /// The number of existing jobs to which the policies apply.
     pub jobs: u64,
-    /// The number of kept versions of the jobs that the policies concern.
+    /// The number of job versions that were tested: the stored versions of all jobs to which the
+    /// policies apply.
     pub versions: u64,
-    /// The refusals, ordered by job, newest version first.
+    /// The violations of the policies' rules, ordered by job, newest version first.
     pub refusals: Vec<PolicyRefusal>,
-    /// The number of further refusals that are not listed.
+    /// The number of further violations that the test has found, but that this response does not
+    /// list.
     pub more: u64,
 }
 
-/// A rule that versions of a job break.
+/// A violation that a test of admission policies has found. One or more versions of an existing job
+/// break a rule of a policy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PolicyRefusal {
     /// The job's project.
@@ -96,10 +107,10 @@ pub struct PolicyRefusal {
     pub job: String,
     /// The versions that break the rule, newest first.
     pub versions: Vec<u64>,
-    /// Whether the job's current version is among `versions`.
+    /// Whether the job's current version is one of those that violate the rule.
     pub current: bool,
     /// The policy.
     pub policy: String,
-    /// The refusal.
+    /// The message with which the policy would refuse the job.
     pub message: String,
 }

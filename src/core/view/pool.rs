@@ -5,37 +5,46 @@ use utoipa::ToSchema;
 
 use crate::open_enum::open_enum;
 
-/// The settings of a pool, with either `webhook` or `job`.
+/// A request to create or replace a node pool. A pool is a group of nodes that orch grows and
+/// shrinks with demand. To start or stop hosts, orch calls the pool's provider. The provider is a
+/// webhook or a batch job of yours. Set either `webhook` or `job`.
 #[derive(Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PutPool {
-    /// The class of the pool's nodes; all nodes of this class belong to the pool.
+    /// The node class that defines the pool. A class is a label that you give to a node by starting
+    /// the agent with the flag `--class`. All nodes of this class belong to the pool.
     pub class: String,
     /// The minimum number of nodes [default: 0].
     #[serde(default)]
     pub min: usize,
     /// The maximum number of nodes.
     pub max: usize,
-    /// The URL that requests are posted to. It is stored sealed.
+    /// The URL to which orch posts requests to start or stop nodes. The URL is stored encrypted.
     pub webhook: Option<String>,
-    /// The batch job that gets requests in `ORCH_POOL`: `NAME` or `PROJECT/NAME`.
+    /// The batch job that orch runs for each request to start or stop nodes, as `NAME` or
+    /// `PROJECT/NAME`. The job gets the request as JSON in the environment variable `ORCH_POOL`.
     pub job: Option<String>,
-    /// How long work waits before nodes are requested [default: 5s].
+    /// How long replicas must wait for a node before orch requests more nodes [default: 5s].
     pub grow_after: Option<String>,
-    /// How long a node is not needed before it is drained [default: 5m].
+    /// How long a node must be unneeded before orch drains it to shrink the pool [default: 5m].
     pub shrink_after: Option<String>,
-    /// How long a node may take to join, to stop, or to reconnect [default: 10m].
+    /// How long orch waits for a requested node to join the cluster, for a node to stop, or for a
+    /// lost node to reconnect [default: 10m].
     pub boot_timeout: Option<String>,
-    /// The time after which a drain is cancelled [default: 10m].
+    /// How long the drain of an unneeded node may take before orch cancels the drain
+    /// [default: 10m].
     pub drain_timeout: Option<String>,
 }
 
-/// A pool.
+/// The status of a node pool, as the API returns it. A pool is a group of nodes that orch grows and
+/// shrinks with demand. To start or stop hosts, orch calls the pool's provider. The provider is a
+/// webhook or a batch job of yours.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct PoolRow {
     /// The pool's name.
     pub name: String,
-    /// The class of the pool's nodes.
+    /// The node class that defines the pool. A class is a label that you give to a node by starting
+    /// the agent with the flag `--class`. All nodes of this class belong to the pool.
     pub class: String,
     /// The pool's state.
     pub state: PoolRowState,
@@ -43,7 +52,8 @@ pub struct PoolRow {
     pub min: usize,
     /// The maximum number of nodes.
     pub max: usize,
-    /// The number of `nodes` and `booting`.
+    /// The number of nodes that the pool should have. This counts the nodes that have joined, and
+    /// the nodes that are being started.
     pub wanted: usize,
     /// The nodes that have joined, without those that are stopping.
     pub nodes: Vec<String>,
@@ -51,27 +61,32 @@ pub struct PoolRow {
     pub booting: Vec<String>,
     /// The nodes that the provider is asked to stop.
     pub stopping: Vec<String>,
-    /// The job that is the pool's provider; absent with a webhook.
+    /// The batch job that orch runs to start or stop the pool's hosts. Absent if a webhook does
+    /// that instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,
-    /// How long work waits before nodes are requested.
+    /// How long replicas must wait for a node before orch requests more nodes.
     pub grow_after: String,
-    /// How long a node is not needed before it is drained.
+    /// How long a node must be unneeded before orch drains it to shrink the pool.
     pub shrink_after: String,
-    /// How long a node may take to join, to stop, or to reconnect.
+    /// How long orch waits for a requested node to join the cluster, for a node to stop, or for a
+    /// lost node to reconnect.
     pub boot_timeout: String,
-    /// The time after which a drain is cancelled.
+    /// How long the drain of an unneeded node may take before orch cancels the drain.
     pub drain_timeout: String,
-    /// The reason why the pool grows, or does not.
+    /// An explanation of why the pool is adding nodes, or why it is not.
     pub growth: String,
-    /// The reason why the pool shrinks, or does not.
+    /// An explanation of why the pool is removing nodes, or why it is not.
     pub shrinking: String,
     /// Warnings about what needs an operator.
     pub warnings: Vec<String>,
 }
 
 open_enum! {
-    /// The state of a pool of nodes.
+    /// The state of a node pool. A pool is a group of nodes that orch grows and shrinks with
+    /// demand. `growing`: new nodes are being started. `shrinking`: a node is being drained or
+    /// stopped. `steady`: no node is being added or removed. `paused`: the pool's growing and
+    /// shrinking is paused.
     PoolRowState {
         Steady = "steady",
         Growing = "growing",

@@ -7,52 +7,64 @@ use super::time::Time;
 use crate::model::preview::PreviewSpec;
 use crate::source::SourceRowState;
 
-/// The settings of previews. They need write:project.
+/// The settings for previews of Git branches. A preview is a temporary project that runs the jobs
+/// of one branch. Previews belong to a source, which is a Git repository that the cluster deploys
+/// from. Each preview's project copies its settings from another project, called the template
+/// project. Configuring previews requires the permission `write:project`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PreviewSettings {
-    /// The pattern of the branches that get a preview; `*` is any text.
+    /// The pattern for the names of the branches that get a preview. `*` matches any text.
     pub branches: String,
-    /// The project that each preview is a copy of [default: that of the source].
+    /// The template project, whose settings are copied to the project of each preview [default: the
+    /// project of the source].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub like: Option<String>,
-    /// The quota of each preview [default: cpu=2,memory=4Gi,replicas=20,jobs=20, or the template's
-    /// if lower].
+    /// The quota of each preview's project [default: cpu=2,memory=4Gi,replicas=20,jobs=20]. If the
+    /// template project has a lower limit for a resource, that limit is the default instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max: Option<String>,
-    /// How long each preview stays after its last commit [default: 3d].
+    /// How long a preview is kept after the last commit to the preview's branch [default: 3d].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lifetime: Option<String>,
     /// The maximum number of previews that exist at once [default: 10].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u32>,
-    /// The domain of the previews' host names [default: localhost].
+    /// The domain of the previews' host names [default: localhost]. For example, with the domain
+    /// `pr.example.org`, a job's host name `www.example.org` becomes `www-PROJECT.pr.example.org`.
+    /// PROJECT stands for the name of the preview's project.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub domain: Option<String>,
-    /// Whether the workflows of previews keep their schedules.
+    /// Whether scheduled workflows also run on their schedules in previews.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub schedules: bool,
-    /// Whether previews get the secrets of `like`, which must be another project than the source's.
+    /// Whether previews also get the secrets of the template project. If this is true, the template
+    /// project must be a different project from the one that owns the source.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub secrets: bool,
 }
 
-/// A branch that matches a source's pattern of previews.
+/// The status of the preview of one Git branch. A preview is a temporary project that runs the jobs
+/// of one branch. Previews belong to a source, which is a Git repository that the cluster deploys
+/// from. Each branch that matches the source's pattern for previews has a row.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct PreviewRow {
     /// The branch's name.
     pub branch: String,
-    /// The project of the branch's preview, which has a source of the same name as this one.
+    /// The temporary project that runs the branch's preview. To deploy the branch, orch creates a
+    /// second source in this project. That source has the same name as the original source.
     pub project: String,
     /// The ID of the branch's newest commit.
     pub commit: String,
-    /// The state of the preview's source; without a source `waiting`, `refused` or `ended`.
+    /// The preview's state. orch deploys the branch through a second source, in the preview's own
+    /// project. While the preview exists, this field has the state of that source. If the preview
+    /// does not exist, the value is `waiting`, `refused` or `ended`.
     pub state: SourceRowState,
-    /// The reason for the state.
+    /// The reason why the preview is in its current state.
     pub message: String,
     /// The preview's host names.
     pub hosts: Vec<String>,
-    /// The end of the preview's lifetime, while it exists.
+    /// The time when the preview expires. Set only while the preview exists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<Time>,
 }

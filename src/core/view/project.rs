@@ -14,54 +14,75 @@ use crate::open_enum::open_enum;
 /// The name that stands for all projects where a name is shared.
 pub const ALL_PROJECTS: &str = "*";
 
-/// A project.
+/// A project, as the API returns it. A project is a namespace that owns jobs, secrets, variables
+/// and volumes. It has its own quota, and gives roles to API tokens.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ProjectRow {
     /// The project's name.
     pub name: String,
     /// The project's state.
     pub state: ProjectRowState,
-    /// The time since which the project has its state.
+    /// The time when the project entered its current state.
     pub state_since: Time,
-    /// The project's purpose; may be empty.
+    /// A free text that describes the project's purpose. It may be empty.
     pub description: String,
     /// The project's labels.
     pub labels: BTreeMap<String, String>,
-    /// The tokens that are members of the project, with their role in it.
+    /// The API tokens that have a role in the project. Each key is the name of a token, and its
+    /// value is the role.
     pub members: BTreeMap<String, String>,
     /// The highest priority that the project's jobs may have.
     pub max_priority: u8,
-    /// The default reservations of tasks, in cores and bytes.
+    /// The default amount of each resource that a task reserves. A default applies if the job file
+    /// sets no amount for that resource. CPU is in cores, and memory and disk are in bytes.
     pub defaults: BTreeMap<String, f64>,
-    /// The constraints for the project's nodes; its jobs run only on nodes that match all of them.
+    /// Placement constraints for all jobs of the project, for example `node.class == gpu`. The jobs
+    /// run only on nodes that meet all of these constraints.
     pub nodes: Vec<String>,
-    /// Whether other projects stay off the nodes that match `nodes`.
+    /// Whether the project's nodes are reserved for this project, so that jobs of other projects
+    /// don't run there. The project's nodes are the nodes that meet the placement constraints in
+    /// the setting `nodes`.
     pub exclusive: bool,
-    /// Whether the project's processes have their own user, and its named volumes are its own.
+    /// Whether the project is isolated from other projects on the same nodes. In an isolated
+    /// project, tasks that are host processes (not containers) run as a separate Unix user. The
+    /// project's volume names also get a prefix, so they can't conflict with the volume names of
+    /// other projects.
     pub isolate: bool,
-    /// Whether the project's tokens have IDs of their own in Marathon's and Chronos' APIs.
+    /// Whether the project has its own namespace for app and job IDs in orch's Marathon-compatible
+    /// and Chronos-compatible APIs. If so, the project's tokens see only the IDs in that namespace.
+    /// Otherwise the project shares one namespace with other projects.
     #[serde(default)]
     pub own_ids: bool,
-    /// The project's weight when projects share capacity beyond their guarantees.
+    /// The project's weight when projects compete for capacity. The weight applies to capacity
+    /// beyond the amounts that are guaranteed to each project. A higher weight gives the project a
+    /// larger share.
     pub weight: u32,
-    /// The largest part of the cluster that the project reserves of any resource, divided by its
-    /// weight. Of equal priorities, the project with the lowest is served first.
+    /// The project's dominant share of the cluster. For each resource, orch calculates which
+    /// fraction of the cluster's total the project reserves. The share is the largest of these
+    /// fractions, divided by the project's `weight`. Among replicas of equal priority, orch first
+    /// places the replicas of the project with the lowest share.
     pub share: f64,
-    /// The amounts that the project reserves and may reserve: `cpu`, `memory`, `disk`, `gpu`,
-    /// `replicas`, `jobs`, `volumes`, `messages`, `images`.
+    /// For each resource, how much the project reserves and how much it may reserve. The keys are
+    /// `cpu`, `memory`, `disk`, `gpu`, `replicas`, `jobs`, `volumes`, `messages` (bytes stored in
+    /// message queues) and `images` (bytes of images pushed to the cluster).
     pub quota: BTreeMap<String, QuotaRow>,
-    /// The number of replicas that are not placed.
+    /// The number of the project's replicas that wait to be placed on a node.
     pub waiting: u32,
-    /// The problem that needs attention; may be empty.
+    /// A description of a problem with the project that needs attention. Empty if there is none.
     pub message: String,
     /// The time when the project was created.
     pub created_at: Time,
-    /// The token that created the project; empty if a job, a variable or a token named it first.
+    /// The name of the token that created the project. Empty if orch created the project
+    /// automatically. That happens when a job, a variable or a token refers to a project that does
+    /// not exist yet.
     pub created_by: String,
 }
 
 open_enum! {
-    /// The state of a project.
+    /// The state of a project. `inactive`: submitted jobs wait until the project is started.
+    /// `active`: jobs run. `paused`: no new replica or workflow run starts. `completed`: the
+    /// project's jobs are stopped, and the project is read-only. `deleting`: the project disappears
+    /// once all of its replicas have stopped.
     ProjectRowState {
         Inactive = "inactive",
         Active = "active",
@@ -83,66 +104,85 @@ impl From<ProjectState> for ProjectRowState {
     }
 }
 
-/// One resource of a project, in cores, bytes or as a count.
+/// A project's quota for one resource, and how much of that resource the project reserves. Amounts
+/// are in cores for CPU, and in bytes for sizes. Other amounts are counts. A project can have a
+/// guarantee. A guarantee is an amount that is available to the project, even when other projects
+/// compete for the resource.
 #[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 pub struct QuotaRow {
     /// The amount that is reserved now.
     pub reserved: f64,
-    /// The reserved amount beyond the guarantee; only for resources of nodes.
+    /// The amount that the project reserves beyond its guarantee. Replicas that use this amount can
+    /// be preempted, that is, stopped to make room for others. Reported only for `cpu`, `memory`,
+    /// `disk` and `gpu`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub borrowed: Option<f64>,
-    /// The guaranteed amount.
+    /// The project's guarantee for this resource, as it is configured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub guaranteed: Option<f64>,
-    /// The guaranteed amount, given the capacity of the current nodes.
+    /// The amount that is actually guaranteed at present. Guarantees shrink in proportion when the
+    /// cluster lacks capacity, for example while nodes are lost or draining.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub guaranteed_now: Option<f64>,
-    /// The maximum.
+    /// The most that the project may reserve of this resource.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max: Option<f64>,
 }
 
-/// A project, with its jobs that have unplaced replicas.
+/// The response with the detailed status of one project. It includes the jobs whose replicas wait
+/// for a node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ProjectStatus {
-    /// The project.
+    /// The project's summary, with the same fields as in the list of projects.
     #[serde(flatten)]
     pub row: ProjectRow,
-    /// Jobs with replicas that are not placed, by priority and age.
+    /// The jobs that have replicas waiting for a node, ordered by priority and age.
     pub waiting_jobs: Vec<WaitingJob>,
-    /// The budget of the project's runs in the current period, if it has one.
+    /// The project's budget, and the amounts spent in the current period. The budget limits what
+    /// the project's workflow runs may spend. Not set if the project has no budget.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub budget: Option<Spending>,
-    /// The policies that apply to the project's jobs.
+    /// The names of the admission policies that apply to the project's jobs. Such a policy has
+    /// rules that a job must meet to be accepted.
     pub policies: Vec<String>,
-    /// The names that are shared by the project or with it, then the first of the others that it
-    /// owns.
+    /// The host names, URL paths, volumes and networks that this project owns, or that other
+    /// projects share with this project. Shared entries are listed first. The list may omit some
+    /// entries that are not shared.
     #[serde(default)]
     pub names: Vec<NameRow>,
-    /// The number of further names that the project owns.
+    /// The number of further host names, paths, volumes and networks that the project owns, but
+    /// that this response does not list.
     #[serde(default)]
     pub more_names: u64,
-    /// The exceptions that the project's jobs keep from before projects were separated.
+    /// The exceptions for existing jobs of the project. An exception lets a job keep a setting that
+    /// orch would refuse in a new job. The job already had the setting before the cluster began to
+    /// enforce permissions and to separate projects.
     #[serde(default)]
     pub exceptions: Vec<ExceptionRow>,
 }
 
-/// A host name, path, volume or network with its owner.
+/// The ownership of a name, in the status of a project. A name is a host name, a URL path, a
+/// volume, a network, or a shared job. Only one project can own a name. Another project can use the
+/// name only if the owner shares the name with that project.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NameRow {
     /// The kind of the name.
     pub kind: OwnedNameKind,
     /// The name.
     pub name: String,
-    /// The project that owns the name; empty after a release.
+    /// The project that owns the name. Empty if the owner has released the name, so that no project
+    /// owns it.
     pub owner: String,
-    /// The other projects that may use the name; `*` for all. Empty for a project that is not the
-    /// owner.
+    /// The other projects that may use the name, or `*` for all projects. The list is filled only
+    /// in the status of the project that owns the name. In the status of any other project, the
+    /// list is empty.
     pub shared_with: Vec<String>,
 }
 
 open_enum! {
-    /// The kind of a name that a project can own.
+    /// The kind of a name that a project can own, or share with other projects. `host` is a host
+    /// name. `path` is a URL path that is exposed without a host name. The other kinds are a named
+    /// volume, a network and a job.
     OwnedNameKind {
         Host = "host",
         Path = "path",
@@ -164,105 +204,134 @@ impl From<NameKind> for OwnedNameKind {
     }
 }
 
-/// A change of a name that a project owns.
+/// A request to change which project owns or may use a name. A name is a host name, a URL path, a
+/// volume, a network or a job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NameRequest {
-    /// The change: `claim`, `release`, `share` or `unshare`.
+    /// The change to make. `claim` makes the project the name's owner. `release` ends the project's
+    /// ownership. `share` lets another project use the name. `unshare` withdraws that permission
+    /// from the other project.
     pub action: String,
     /// The kind of the name.
     pub kind: OwnedNameKind,
     /// The name.
     pub name: String,
-    /// The other project, or `*` for all; only for `share` and `unshare`.
+    /// The other project in the actions `share` and `unshare`. That project gains or loses the
+    /// right to use the name. `*` means all projects. Other actions don't use this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub with: Option<String>,
 }
 
-/// Something that a job keeps from before projects were separated.
+/// An exception for one existing job, in the status of a project. An exception lets a job keep a
+/// setting that would be refused for a new job. The job already had the setting before the cluster
+/// began to enforce permissions and to separate projects. An example of such a setting is a host
+/// name that another project owns.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ExceptionRow {
     /// The job's project.
     pub project: String,
     /// The job.
     pub job: String,
-    /// The exception, as the rest of a sentence that begins with the job.
+    /// The setting that the job may keep, as a phrase about the job, for example
+    /// `uses the network of the host`.
     pub keeps: String,
-    /// The permission that another job would need for the same; empty for a name.
+    /// The permission that would be needed to submit a new job with the same setting. Empty if the
+    /// exception lets the job use something that another project owns, such as a host name.
     pub permission: String,
 }
 
-/// A job with replicas that are not placed.
+/// A job whose replicas wait for a node, in the status of a project.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct WaitingJob {
     /// The job's name in the project.
     pub job: String,
-    /// The number of unplaced replicas; of a workflow, its steps that wait for a node.
+    /// The number of the job's replicas that have no node. For a workflow, the number of its steps
+    /// that wait for a node.
     pub replicas: u32,
     /// The job's priority.
     pub priority: u8,
-    /// The time when the job's version was submitted.
+    /// The time when the job's current version was submitted.
     pub since: Time,
     /// The reason why the replicas wait.
     pub reason: String,
 }
 
-/// Cores, bytes or a count: a number, or a text as in job files, for example `8Gi`.
+/// An amount of a resource, in a request to create or change a project. It is either a number of
+/// cores, bytes or items, or a text as in job files, for example `8Gi`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(untagged)]
 pub enum Amount {
-    /// A number.
+    /// The amount as a number of cores, bytes or items.
     Number(f64),
-    /// A text.
+    /// The amount as a text, written as in job files, for example `8Gi`.
     Text(String),
 }
 
-/// Settings of a project. What is absent stays as it is; in maps, `null` removes a key.
+/// A request to create a project or to change its settings. A field that is absent is not changed.
+/// In a field that is a map, a `null` value removes that key.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ProjectRequest {
-    /// The project's name; only when it is created.
+    /// The project's name. It applies only when the project is created.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// Whether the project stays inactive until it is started; only when it is created.
+    /// Whether to create the project inactive, so that its jobs wait until the project is started.
+    /// It applies only when the project is created.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub inactive: bool,
-    /// The project whose settings, budget, variables and policies a new project gets; no secrets.
-    /// Only when it is created.
+    /// An existing project to use as a template. The new project gets a copy of the template's
+    /// settings, budget, variables and policies. Secrets are not copied. This field applies only
+    /// when the project is created.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub like: Option<String>,
     /// The project's purpose.
     pub description: Option<String>,
     /// The project's labels.
     pub labels: BTreeMap<String, Option<String>>,
-    /// Tokens with their role: `viewer`, `operator`, `developer` or `admin`.
+    /// The project's members. Each key is the name of a token, and its value is the token's role in
+    /// the project: `viewer`, `operator`, `developer` or `admin`.
     pub members: BTreeMap<String, Option<String>>,
     /// The highest priority that the project's jobs may have, 1 to 100.
     pub max_priority: Option<u8>,
-    /// The default reservations of tasks: `cpu`, `memory`, `disk`.
+    /// The default amount of each resource that a task reserves. A default applies if the job file
+    /// sets no amount for that resource. The keys are `cpu`, `memory` and `disk`.
     #[schema(value_type = BTreeMap<String, Amount>)]
     pub defaults: BTreeMap<String, Option<Amount>>,
-    /// Constraints for the project's nodes, for example `node.class == gpu`.
+    /// Placement constraints for all jobs of the project, for example `node.class == gpu`. The jobs
+    /// run only on nodes that meet all of these constraints.
     pub nodes: Option<Vec<String>>,
-    /// Whether other projects stay off the nodes that match `nodes`.
+    /// Whether the project's nodes are reserved for this project, so that jobs of other projects
+    /// don't run there. The project's nodes are the nodes that meet the placement constraints in
+    /// the setting `nodes`.
     pub exclusive: Option<bool>,
-    /// Whether the project's processes have their own user, and its named volumes are its own.
+    /// Whether the project is isolated from other projects on the same nodes. In an isolated
+    /// project, tasks that are host processes (not containers) run as a separate Unix user. The
+    /// project's volume names also get a prefix, so they can't conflict with the volume names of
+    /// other projects.
     pub isolate: Option<bool>,
-    /// Whether the project's tokens have IDs of their own in Marathon's and Chronos' APIs.
+    /// Whether the project has its own namespace for app and job IDs in orch's Marathon-compatible
+    /// and Chronos-compatible APIs. If so, the project's tokens see only the IDs in that namespace.
+    /// Otherwise the project shares one namespace with other projects.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub own_ids: Option<bool>,
-    /// The project's guaranteed resources: `cpu`, `memory`, `disk`, `gpu`.
+    /// The project's guaranteed amount of each resource. This amount is available to the project
+    /// even when other projects compete for the resource. The keys are `cpu`, `memory`, `disk` and
+    /// `gpu`.
     #[schema(value_type = BTreeMap<String, Amount>)]
     pub guaranteed: BTreeMap<String, Option<Amount>>,
-    /// The project's maximums: `cpu`, `memory`, `disk`, `gpu`, `replicas`, `jobs`, `volumes`,
-    /// `messages`, `images`.
+    /// The upper limits of the project's quota. The keys are `cpu`, `memory`, `disk`, `gpu`,
+    /// `replicas`, `jobs`, `volumes`, `messages` (bytes stored in message queues) and `images`
+    /// (bytes of images pushed to the cluster).
     #[schema(value_type = BTreeMap<String, Amount>)]
     pub max: BTreeMap<String, Option<Amount>>,
-    /// The project's weight when projects share capacity beyond their guarantees.
+    /// The project's weight when projects compete for capacity. The weight applies to capacity
+    /// beyond the amounts that are guaranteed to each project. A higher weight gives the project a
+    /// larger share.
     pub weight: Option<u32>,
 }
 
-/// The pause of a project.
+/// Parameters for pausing a project. In a paused project, no new replica or workflow run starts.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -271,7 +340,7 @@ pub struct PauseProject {
     pub stop: bool,
 }
 
-/// The deletion of a project.
+/// Parameters for deleting a project.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -280,40 +349,44 @@ pub struct DeleteProject {
     pub cascade: bool,
 }
 
-/// The usage of a project.
+/// Parameters of a request for a project's usage report. The report shows the resources that the
+/// project's jobs reserved and used over a period.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ProjectUsageQuery {
-    /// The start of the reported time (RFC 3339) [default: 30 days before `until`].
+    /// The start of the period that the report covers (RFC 3339) [default: 30 days before its end].
     pub since: Option<String>,
-    /// The end of the reported time [default: now].
+    /// The end of the period that the report covers [default: now].
     pub until: Option<String>,
     /// Whether to return CSV instead of JSON [default: false].
     pub csv: bool,
 }
 
-/// What a project has reserved and used.
+/// The response with a project's usage report. The report shows the resources that the project's
+/// jobs reserved and used over a period.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ProjectUsage {
     /// The project.
     pub project: String,
-    /// The start of the reported time.
+    /// The start of the period that the report covers.
     pub since: Time,
-    /// The end of the reported time.
+    /// The end of the period that the report covers.
     pub until: Time,
     /// The usage of each job, including deleted jobs.
     pub jobs: BTreeMap<String, Hours>,
     /// The sum of the usage of all jobs.
     pub total: Hours,
-    /// The prices in the cluster's variable `orch/prices`, if that exists.
+    /// The hourly prices of resources, from which the report calculates costs. An operator sets
+    /// them in the cluster-wide variable `orch/prices`. Absent if that variable does not exist.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prices: Option<Prices>,
-    /// The reasons why data is missing.
+    /// The reasons why data is missing from the report.
     pub gaps: Vec<String>,
 }
 
-/// Resources multiplied by time.
+/// The resources that were reserved and used over a period, in a usage report. Each amount is
+/// multiplied by hours. For example, 2 cores for 3 hours are 6 core hours.
 #[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 pub struct Hours {
     /// Reserved core hours.
@@ -326,12 +399,13 @@ pub struct Hours {
     pub memory_gib_hours_used: f64,
     /// GPU hours.
     pub gpu_hours: f64,
-    /// The price of what was reserved.
+    /// The cost of the reserved resources, at the hourly prices that an operator has set in the
+    /// cluster-wide variable `orch/prices`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cost: Option<f64>,
 }
 
-/// Prices per hour.
+/// The hourly prices of CPU, memory and GPUs. Usage reports calculate costs from these prices.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Prices {

@@ -3,18 +3,20 @@
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-/// The consistency of a read.
+/// A parameter that chooses how current a read must be. `linearizable` includes every write that
+/// was acknowledged before the read. `stale` returns the state of the answering server, which may
+/// lag.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ConsistencyChoice {
     /// A read that includes every write acknowledged before it.
     #[default]
     Linearizable,
-    /// The state of this server, which may lag.
+    /// A read of the answering server's own state, which may lack the latest writes.
     Stale,
 }
 
-/// Parameters of a read in a project.
+/// Parameters of a request that reads from one project.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -25,7 +27,7 @@ pub struct ProjectRead {
     pub consistency: ConsistencyChoice,
 }
 
-/// A read of the cluster.
+/// Parameters of a request that reads the cluster's state.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -34,7 +36,7 @@ pub struct Read {
     pub consistency: ConsistencyChoice,
 }
 
-/// A page of jobs.
+/// Parameters of a request for one page of the list of jobs.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -49,7 +51,7 @@ pub struct ListJobs {
     pub cursor: Option<String>,
 }
 
-/// A page of nodes.
+/// Parameters of a request for one page of a cluster-wide list, such as that of nodes or projects.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -62,12 +64,13 @@ pub struct List {
     pub cursor: Option<String>,
 }
 
-/// Sessions of ZooKeeper's clients.
+/// Parameters of a request to list the sessions of the ZooKeeper clients that orch serves.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ListZkSessions {
-    /// Only imported sessions whose clients have not reconnected yet.
+    /// Only sessions that were imported from a ZooKeeper ensemble, and whose clients have not
+    /// reconnected to orch yet.
     pub waiting: bool,
     /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
@@ -77,7 +80,7 @@ pub struct ListZkSessions {
     pub cursor: Option<String>,
 }
 
-/// Resource usage.
+/// Parameters of a request for the CPU and memory usage of nodes and allocations.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -86,38 +89,42 @@ pub struct UsageQuery {
     pub project: Option<String>,
     /// Only allocations of this job.
     pub job: Option<String>,
-    /// The time whose usage is returned instead of the latest (RFC 3339, or the last 02:40 in UTC).
+    /// Returns the usage at this past time instead of the latest. Either an RFC 3339 timestamp, or
+    /// a time of day such as `02:40`, which means its most recent occurrence in UTC.
     pub at: Option<String>,
-    /// The time since which the history of the usage is returned too (RFC 3339).
+    /// Also returns the history of the usage, beginning at this time (RFC 3339).
     pub since: Option<String>,
     /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
-/// The traffic of services.
+/// Parameters of a request for the rates of requests and errors that proxies measure for services.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ReadServices {
     /// Only this project [default: all].
     pub project: Option<String>,
-    /// The time whose traffic is returned instead of the latest (RFC 3339, or the last 02:40 in
-    /// UTC).
+    /// Returns the traffic at this past time instead of the latest. Either an RFC 3339 timestamp,
+    /// or a time of day such as `02:40`, which means its most recent occurrence in UTC.
     pub at: Option<String>,
 }
 
-/// The map at one point in time.
+/// Parameters of a request for the cluster map. The map shows which replicas ran on which nodes at
+/// one point in time, and which jobs connected to each other.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ReadMap {
-    /// The point in time: RFC 3339, or the last 02:40 in UTC [default: now].
+    /// The point in time to show: an RFC 3339 timestamp, or a time of day such as `02:40`, which
+    /// means its most recent occurrence in UTC [default: now].
     pub at: Option<String>,
     /// Only this project [default: all].
     pub project: Option<String>,
 }
 
-/// An instant query in PromQL, with Prometheus' parameters.
+/// Parameters of a request that evaluates a PromQL expression at one point in time. They are those
+/// of Prometheus' instant query.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct PromQuery {
@@ -125,13 +132,15 @@ pub struct PromQuery {
     pub query: String,
     /// The point in time: RFC 3339, or seconds since 1970 [default: now].
     pub time: Option<String>,
-    /// A shorter timeout: seconds, or a duration such as 5s [default: 30s].
+    /// A timeout for the query, in seconds or as a duration such as 5s. The timeout can't be longer
+    /// than the default [default: 30s].
     pub timeout: Option<String>,
     /// Maximum number of results [default: all].
     pub limit: Option<usize>,
 }
 
-/// A range query in PromQL, with Prometheus' parameters.
+/// Parameters of a request that evaluates a PromQL expression over a range of time. They are those
+/// of Prometheus' range query.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct PromRange {
@@ -143,30 +152,32 @@ pub struct PromRange {
     pub end: String,
     /// The interval between two points in time: seconds, or a duration such as 5m.
     pub step: String,
-    /// A shorter timeout: seconds, or a duration such as 5s [default: 30s].
+    /// A timeout for the query, in seconds or as a duration such as 5s. The timeout can't be longer
+    /// than the default [default: 30s].
     pub timeout: Option<String>,
     /// Maximum number of results [default: all].
     pub limit: Option<usize>,
 }
 
-/// Which series are listed, as Prometheus takes it.
+/// Parameters of a request that lists metric series or their labels, as in Prometheus' HTTP API.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct PromSeries {
-    /// Selectors of series, for example `up{orch_job="web"}`; any of them has to match.
+    /// Selectors of series, for example `up{orch_job="web"}`. A series must match at least one.
     #[serde(rename = "match[]")]
     pub matches: Vec<String>,
     /// Only series with samples since this time [default: an hour ago].
     pub start: Option<String>,
     /// Only series with samples until this time [default: now].
     pub end: Option<String>,
-    /// A shorter timeout: seconds, or a duration such as 5s [default: 30s].
+    /// A timeout for the query, in seconds or as a duration such as 5s. The timeout can't be longer
+    /// than the default [default: 30s].
     pub timeout: Option<String>,
     /// Maximum number of results [default: all].
     pub limit: Option<usize>,
 }
 
-/// A page of a job's versions.
+/// Parameters of a request for one page of the list of a job's versions.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -179,12 +190,13 @@ pub struct ListVersions {
     pub limit: Option<usize>,
     /// The `next_cursor` of the previous page.
     pub cursor: Option<String>,
-    /// Whether to show passwords and the contents of files; needs `write:job`.
+    /// Whether to show the passwords and file contents in the job's definition. This needs the
+    /// permission `write:job`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub show_passwords: bool,
 }
 
-/// A page of allocations.
+/// Parameters of a request for one page of the list of allocations.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -195,7 +207,8 @@ pub struct ListAllocations {
     pub job: Option<String>,
     /// Only allocations on this node.
     pub node: Option<String>,
-    /// Whether to include ended allocations that were replaced.
+    /// Whether to also list old allocations, which have ended and have been replaced by newer
+    /// allocations.
     pub all: bool,
     /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
@@ -205,7 +218,7 @@ pub struct ListAllocations {
     pub cursor: Option<String>,
 }
 
-/// A page of deployments.
+/// Parameters of a request for one page of the list of deployments.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -214,7 +227,7 @@ pub struct ListDeployments {
     pub project: Option<String>,
     /// Only this job.
     pub job: Option<String>,
-    /// Only active deployments.
+    /// Only deployments that have not ended.
     pub active: bool,
     /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
@@ -224,7 +237,7 @@ pub struct ListDeployments {
     pub cursor: Option<String>,
 }
 
-/// Parameters of a list of workflows' runs, or of their schedules.
+/// Parameters of a request to list the runs of workflows, or the schedules of workflows.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -243,7 +256,7 @@ pub struct ListRuns {
     pub cursor: Option<String>,
 }
 
-/// A job's endpoints.
+/// Parameters of a request for a job's endpoints. An endpoint is the address of a ready replica.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -252,25 +265,28 @@ pub struct ReadEndpoints {
     pub project: Option<String>,
     /// Only this port, by name.
     pub port: Option<String>,
-    /// Whether to keep the stream open and send changes.
+    /// Whether to keep the response open as a stream, and send each change of the endpoints.
     pub follow: bool,
     /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
-/// A page of variables.
+/// Parameters of a request for one page of the list of variables. A variable is a configuration
+/// value that the cluster stores under a path.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ListVariables {
     /// Only this project.
     pub project: Option<String>,
-    /// The job of the project whose variables are used.
+    /// The name of a job in the request's project. If given, the request is about that job's own
+    /// variables instead of the project's variables.
     pub job: Option<String>,
-    /// Whether to use the variables of the cluster, which all projects inherit.
+    /// Whether the request is about the cluster-wide variables, which all projects inherit, instead
+    /// of a project's variables.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub cluster: bool,
-    /// Only paths with this prefix.
+    /// Only variables whose path begins with this prefix.
     pub prefix: Option<String>,
     /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
@@ -280,55 +296,58 @@ pub struct ListVariables {
     pub cursor: Option<String>,
 }
 
-/// Parameters of the submission of a job file.
+/// Parameters of a request that submits a job file, to create or update its jobs.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct Submit {
-    /// Whether to resolve image names again, at their registry, and replace the replicas whose
-    /// image has changed.
+    /// Whether to look up the jobs' image names at their registries again. Replicas whose image has
+    /// changed are then replaced.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub pull: bool,
-    /// The version that the job must currently have; 0: the job must not exist. Requires a job file
-    /// with one job.
+    /// Makes the submission conditional: it succeeds only if the job's current version is this
+    /// number. With 0, the job must not exist yet. The job file must define exactly one job.
     pub if_version: Option<u64>,
-    /// The project of jobs that name none [default: default].
+    /// The project for jobs whose job file names no project [default: default].
     pub project: Option<String>,
 }
 
-/// Parameters of the plan of a job file.
+/// Parameters of a request for a plan. A plan shows what submitting a job file would change.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct PlanQuery {
-    /// Whether to resolve image names again, at their registry, and replace the replicas whose
-    /// image has changed.
+    /// Whether to look up the jobs' image names at their registries again. Replicas whose image has
+    /// changed are then replaced.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub pull: bool,
-    /// The project of jobs that name none [default: default].
+    /// The project for jobs whose job file names no project [default: default].
     pub project: Option<String>,
     /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
-    /// Whether to show passwords and the contents of files; needs `write:job`.
+    /// Whether the plan shows the passwords and file contents in the jobs' definitions. This needs
+    /// the permission `write:job`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub show_passwords: bool,
 }
 
-/// Parameters for planning a release.
+/// Parameters of a request that shows what a release would change, without changing anything. A
+/// release is a submission of several jobs as one unit.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct PlanReleaseQuery {
-    /// The project of jobs that name none [default: default].
+    /// The project for jobs whose job file names no project [default: default].
     pub project: Option<String>,
     /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
-    /// Whether to show passwords and the contents of files; needs `write:job`.
+    /// Whether the plan shows the passwords and file contents in the jobs' definitions. This needs
+    /// the permission `write:job`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub show_passwords: bool,
 }
 
-/// A write in a project.
+/// Parameters of a request that changes something in one project.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -337,7 +356,7 @@ pub struct ProjectWrite {
     pub project: Option<String>,
 }
 
-/// Parameters for stopping a job.
+/// Parameters of a request to stop a job.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -348,7 +367,7 @@ pub struct StopJob {
     pub purge: bool,
 }
 
-/// A version of a job as a job file.
+/// Parameters of a request to read the definition of one version of a job, as a job file.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -361,24 +380,26 @@ pub struct ReadSpec {
     pub consistency: ConsistencyChoice,
 }
 
-/// Parameters for running a command in a task.
+/// Parameters of a request to run a command in a task, over a WebSocket.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct Exec {
-    /// The command and its arguments, one parameter each.
+    /// The command and its arguments. Repeat this query parameter for the command and for each
+    /// argument, in order.
     pub command: Vec<String>,
     /// The task [default: the first one].
     pub task: Option<String>,
     /// Whether to allocate a terminal.
     pub tty: bool,
-    /// Whether to send standard input.
+    /// Whether the client sends standard input to the command.
     pub stdin: bool,
     /// Width of the terminal in characters.
     pub columns: Option<u32>,
     /// Height of the terminal in lines.
     pub rows: Option<u32>,
-    /// Environment variables as NAME=VALUE, one parameter each.
+    /// Environment variables for the command, as NAME=VALUE. Repeat this query parameter for each
+    /// variable.
     pub env: Vec<String>,
     /// The user, as USER or USER:GROUP, with names or numbers [default: the task's].
     pub user: Option<String>,
@@ -386,7 +407,8 @@ pub struct Exec {
     pub workdir: Option<String>,
 }
 
-/// The replica whose settings a new container gets.
+/// Parameters of a request to run a command in a new container. The new container copies the
+/// settings of one replica of a job. These parameters select that replica.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -397,139 +419,169 @@ pub struct ExecReplica {
     pub index: Option<u32>,
 }
 
-/// Parameters for reading files of a task.
+/// Parameters of a request to download files from a task, as a tar stream.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ReadFiles {
-    /// A file or directory; for a process, relative to the task's directory.
+    /// The path of the file or directory to download. If the task is a host process, the path is
+    /// relative to the task's directory.
     pub path: String,
     /// The task [default: the first one].
     pub task: Option<String>,
-    /// Whether to only return the metadata.
+    /// Whether to return only the metadata of the file or directory, without its contents.
     pub look: bool,
 }
 
-/// Parameters for writing files of a task.
+/// Parameters of a request to upload files into a task, as a tar stream.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct WriteFiles {
-    /// The directory to unpack into; for a process, relative to the task's directory.
+    /// The directory into which the tar stream is unpacked. If the task is a host process, the path
+    /// is relative to the task's directory.
     pub path: String,
     /// The task [default: the first one].
     pub task: Option<String>,
 }
 
-/// A connection to a port.
+/// Parameters of a request to connect to a port of an allocation through a WebSocket, like `kubectl
+/// port-forward`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct Forward {
     /// The port number inside the container, or the port name in the job file.
     pub port: String,
-    /// The task, if there are several and the port is not published.
+    /// The name of the task to connect to. Needed if the replica has several tasks and the port is
+    /// not published.
     pub task: Option<String>,
 }
 
-/// Parameters for writing or deleting a variable.
+/// Parameters of a request to write or delete a variable. A variable is a configuration value that
+/// the cluster stores under a path.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct WriteVariable {
     /// The project [default: default].
     pub project: Option<String>,
-    /// The index that the last write must have had; 0: the variable must not exist.
+    /// Makes the change conditional (compare-and-set). Pass the `modified_index` that you got when
+    /// you read the variable. The change succeeds only if the variable was not modified since. With
+    /// 0, the variable must not exist.
     pub if_index: Option<u64>,
-    /// The job of the project whose variables are used.
+    /// The name of a job in the request's project. If given, the request is about that job's own
+    /// variables instead of the project's variables.
     pub job: Option<String>,
-    /// Whether to use the variables of the cluster, which all projects inherit.
+    /// Whether the request is about the cluster-wide variables, which all projects inherit, instead
+    /// of a project's variables.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub cluster: bool,
-    /// Whether the value is JSON: a map is merged with what it inherits, and `null` removes.
+    /// Whether the value is JSON instead of text. This matters for inheritance: a job inherits the
+    /// project's variables, and a project inherits the cluster's variables. A JSON object is merged
+    /// with the inherited object at the same path, and `null` removes an inherited value.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub json: bool,
-    /// Whether lower layers can't change the variable [default: as before].
+    /// Whether to lock the variable. Projects and jobs that inherit a locked variable can't
+    /// override the variable's value [default: the lock stays as it is].
     pub lock: Option<bool>,
-    /// Whether the response must have all `deployments`; 503 while they are not known yet.
+    /// Whether the response must list all deployments that this change starts. Changing a variable
+    /// can start deployments of the jobs that use the variable. If this is true and the deployments
+    /// are not known yet, the HTTP status is 503.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub deployments: bool,
 }
 
-/// A read of a variable.
+/// Parameters of a request to read a variable. A variable is a configuration value that the cluster
+/// stores under a path.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ReadVariable {
     /// The project [default: default].
     pub project: Option<String>,
-    /// The job of the project whose variables are used.
+    /// The name of a job in the request's project. If given, the request is about that job's own
+    /// variables instead of the project's variables.
     pub job: Option<String>,
-    /// Whether to use the variables of the cluster, which all projects inherit.
+    /// Whether the request is about the cluster-wide variables, which all projects inherit, instead
+    /// of a project's variables.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub cluster: bool,
     /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
-/// Parameters for rolling a variable back to a revision.
+/// Parameters of a request to reset a variable to the value of an earlier revision. Each write of a
+/// variable makes a numbered revision.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct RollbackVariable {
     /// The project [default: default].
     pub project: Option<String>,
-    /// The job of the project whose variables are used.
+    /// The name of a job in the request's project. If given, the request is about that job's own
+    /// variables instead of the project's variables.
     pub job: Option<String>,
-    /// Whether to use the variables of the cluster, which all projects inherit.
+    /// Whether the request is about the cluster-wide variables, which all projects inherit, instead
+    /// of a project's variables.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub cluster: bool,
-    /// The revision [default: the one before the last].
+    /// The number of the revision to which the variable's value is reset [default: the revision
+    /// before the latest].
     pub to: Option<u64>,
-    /// Whether the response must have all `deployments`; 503 while they are not known yet.
+    /// Whether the response must list all deployments that this change starts. Changing a variable
+    /// can start deployments of the jobs that use the variable. If this is true and the deployments
+    /// are not known yet, the HTTP status is 503.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub deployments: bool,
 }
 
-/// A snapshot to save.
+/// Parameters of a request to download a snapshot. A snapshot is a file with the cluster's state.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct SaveSnapshot {
-    /// Only this project.
+    /// The only project to include in the snapshot. If absent, the snapshot has the whole cluster.
     pub project: Option<String>,
     /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
-/// A snapshot to restore.
+/// Parameters of a request to restore the cluster's state from an uploaded snapshot file.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct RestoreSnapshot {
     /// The only project to restore from the snapshot; others stay as they are.
     pub project: Option<String>,
-    /// Whether to restore the snapshot even if its keyring is lost; what that keyring has sealed
-    /// stays unreadable.
+    /// Whether to restore the snapshot even if the keys that encrypted its secrets are lost.
+    /// Everything that was encrypted with those keys stays unreadable.
     pub without_keyring: bool,
-    /// Whether to leave ZooKeeper's tree, its sessions and migrations as they are.
+    /// Whether to leave the cluster's ZooKeeper data out of the restore. If true, the cluster's
+    /// current znodes, ZooKeeper sessions and ZooKeeper migrations stay unchanged.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub keep_zk: bool,
-    /// Whether to also return existing topics, with their messages and subscriptions, to the
-    /// snapshot.
+    /// Whether the restore also overwrites the topics (message queues) that exist now. If true,
+    /// these topics get the messages and subscriptions that are in the snapshot. If false, existing
+    /// topics stay unchanged.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub replace_topics: bool,
-    /// Whether to pause all that acts on the outside, until `POST /v1/snapshot/resume`.
+    /// Whether the restore is a drill on a test cluster. If so, work that affects outside systems,
+    /// such as notifications, backups and scheduled jobs, is paused until `POST
+    /// /v1/snapshot/resume`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub rehearsal: bool,
 }
 
-/// Parameters of a list or stream of events.
+/// Parameters of a request to list or stream the cluster's events, such as changes of jobs and
+/// nodes.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct EventsQuery {
-    /// Only events after this index [default: new events; with follow=false, all that are kept].
+    /// Only events whose number (the field `index`) is greater than this value. Without this
+    /// parameter, a stream has only new events, and a request with `follow=false` gets all stored
+    /// events.
     pub since: Option<u64>,
     /// Only events since this time (RFC 3339).
     pub since_time: Option<String>,
@@ -539,29 +591,36 @@ pub struct EventsQuery {
     pub project: Option<String>,
     /// Only this node.
     pub node: Option<String>,
-    /// Only events that contain all these words, in any case.
+    /// Only events that contain all these words; upper and lower case are not distinguished.
     pub find: Option<String>,
-    /// Only failures.
+    /// Whether to return only events that report a failure.
     pub failures: bool,
-    /// Only these kinds, with commas between them.
+    /// Only events about these kinds of objects, separated by commas. The values are those of an
+    /// event's field `kind`.
     pub kind: Option<String>,
-    /// Only these changes, with commas between them.
+    /// Only events that report one of these changes, separated by commas. The values are those of
+    /// an event's field `change`, for example `started`.
     pub change: Option<String>,
-    /// Only events up to this time (RFC 3339); needs `follow=false`.
+    /// Only events up to this time (RFC 3339). Allowed only if streaming is turned off with
+    /// `follow=false`.
     pub until_time: Option<String>,
-    /// Only events before this index; needs `follow=false`.
+    /// Only events whose number (their field `index`) is less than this. Allowed only if streaming
+    /// is turned off with `follow=false`.
     pub before: Option<u64>,
-    /// Whether to return the newest events instead of the oldest; needs `follow=false`.
+    /// Whether to return the newest events instead of the oldest. Allowed only if streaming is
+    /// turned off with `follow=false`.
     pub last: bool,
     /// Whether to keep the stream open and send new events [default: true].
     pub follow: Option<bool>,
-    /// Maximum number of rows, with `follow=false`.
+    /// The maximum number of events to return. It applies only if streaming is turned off with
+    /// `follow=false`.
     pub limit: Option<usize>,
-    /// The consistency of the read, with `follow=false` [default: linearizable].
+    /// The consistency of the read. It applies only if streaming is turned off with `follow=false`
+    /// [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
-/// Headers of a write.
+/// The HTTP headers of a request that changes the cluster's state.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Header)]
 pub struct WriteHeaders {
@@ -571,56 +630,63 @@ pub struct WriteHeaders {
     pub idempotency_key: Option<String>,
 }
 
-/// Parameters for reading a znode.
+/// Parameters of a request to read a znode. A znode is a node in the ZooKeeper tree that orch
+/// serves.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ReadZkNode {
     /// The path of the znode [default: /].
     pub path: Option<String>,
-    /// Whether to return only the raw data.
+    /// Whether to return only the bytes of the znode's data, without its metadata.
     pub raw: bool,
     /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
-/// Parameters for writing a znode.
+/// Parameters of a request to write a znode's data. A znode is a node in the ZooKeeper tree that
+/// orch serves.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct WriteZkNode {
     /// The path of the znode.
     pub path: String,
-    /// The version that the znode must have.
+    /// Makes the request conditional: it succeeds only if the znode's current version is this
+    /// number.
     pub version: Option<i32>,
     /// Whether to create the znode if it does not exist.
     pub create: bool,
 }
 
-/// Parameters for removing a server.
+/// Parameters of a request to remove a server from the cluster.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct RemoveServer {
-    /// Whether to remove it without copying its pushed images, even if some are then lost.
+    /// Whether to skip copying the server's container images to other servers before the removal.
+    /// If true, an image that was pushed to the cluster is lost if no other server has that image.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
 }
 
-/// Parameters for deleting znodes.
+/// Parameters of a request to delete a znode. A znode is a node in the ZooKeeper tree that orch
+/// serves.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct RemoveZkNode {
     /// The path of the znode.
     pub path: String,
-    /// The version that the znode must have.
+    /// Makes the request conditional: it succeeds only if the znode's current version is this
+    /// number.
     pub version: Option<i32>,
     /// Whether to also delete all znodes below this one.
     pub recursive: bool,
 }
 
-/// A page of a znode's children.
+/// Parameters of a request for one page of the list of a znode's children. A znode is a node in the
+/// ZooKeeper tree that orch serves.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -635,7 +701,8 @@ pub struct ListZkChildren {
     pub cursor: Option<String>,
 }
 
-/// The upper levels of the znode tree.
+/// Parameters of a request to list a znode and the znodes below it, down to a given depth. A znode
+/// is a node in the ZooKeeper tree that orch serves.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -650,7 +717,8 @@ pub struct ReadZkTree {
     pub consistency: ConsistencyChoice,
 }
 
-/// A dump of znodes.
+/// Parameters of a request to download a znode with all znodes below it. A znode is a node in the
+/// ZooKeeper tree that orch serves.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -661,7 +729,8 @@ pub struct DumpZk {
     pub consistency: ConsistencyChoice,
 }
 
-/// Changes of znodes.
+/// Parameters of a request to watch znodes and stream their changes. A znode is a node in the
+/// ZooKeeper tree that orch serves.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -670,27 +739,34 @@ pub struct WatchZk {
     pub path: Option<String>,
     /// Whether to include all znodes below this one.
     pub recursive: bool,
-    /// Only changes after this position [default: new changes].
+    /// Resumes an earlier stream. Pass the field `position` of the last change that you received,
+    /// to get only the changes after it [default: only new changes].
     pub since: Option<u64>,
 }
 
-/// Rows for an import.
+/// Parameters of a request that uploads ZooKeeper data to an import. An import copies znodes and
+/// sessions from ZooKeeper to orch. The request's body has the znodes and sessions as rows, grouped
+/// in numbered chunks.
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ZkRowsQuery {
-    /// The `generation` of the import that the rows are for.
+    /// The import's current generation, as shown in the import's status. The generation is a
+    /// counter that increases whenever the import starts over.
     pub generation: u64,
     /// The number of the first chunk in the body.
     #[serde(default)]
     pub from: u64,
 }
 
-/// Transactions for an import.
+/// Parameters of a request that uploads ZooKeeper transactions to an import. An import copies a
+/// znode tree from ZooKeeper to orch. The uploaded transactions are applied to the copied tree.
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ZkTransactionsQuery {
-    /// The `generation` of the import that the transactions are for.
+    /// The import's current generation, as shown in the import's status. The generation is a
+    /// counter that increases whenever the import starts over.
     pub generation: u64,
-    /// The newest zxid of the copy, for example `0x1f`.
+    /// The ID (zxid) of the last ZooKeeper transaction that the import's copy already contains, for
+    /// example `0x1f`. The transactions in the body are those that follow it.
     pub after: String,
 }

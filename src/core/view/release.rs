@@ -18,28 +18,34 @@ use super::open_enum::open_enum;
 use super::plan::JobPlan;
 use super::time::Time;
 
-/// The job files of a release, and the jobs that leave with it.
+/// A request for a release: several jobs that are submitted together, and can be tracked and undone
+/// as one unit. A release can also stop jobs that are no longer needed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ReleaseRequest {
     /// The job files; at least one.
     pub files: Vec<ReleaseFile>,
-    /// The jobs to stop once the others are up, as `PROJECT/JOB`, or `JOB` in the project `default`.
+    /// The jobs to stop once the submitted jobs are up. Each is written as `PROJECT/JOB`, or as
+    /// `JOB` for the project `default`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub removes: Vec<String>,
-    /// Whether the failure of one job undoes the others.
+    /// Whether the cluster automatically undoes the whole release if one of the release's jobs
+    /// fails. The undo returns the jobs to their earlier definitions.
     #[serde(default)]
     pub atomic: bool,
-    /// Whether to resolve image names again, at their registry, and replace the replicas whose
-    /// image has changed.
+    /// Whether to look up the jobs' image names at their registries again. Replicas whose image has
+    /// changed are then replaced.
     #[serde(default)]
     pub pull: bool,
-    /// For names of pushed images, the digest for each platform, as a push has returned them. The
-    /// jobs of their project get exactly these, also if the name was pushed again meanwhile.
+    /// The exact images to use, for images that were pushed to the cluster beforehand. Each key is
+    /// an image name. The value maps each platform to the digest that the push returned. These
+    /// digests apply to the jobs of the project that owns the image. The jobs use these digests
+    /// even if another image has since been pushed under the same name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub pushed: BTreeMap<String, BTreeMap<String, String>>,
-    /// The version that the job must currently have; 0: the job must not exist. Requires one job,
-    /// without `removes` and `atomic`.
+    /// Makes the request conditional: it succeeds only if the job's current version is this number.
+    /// With 0, the job must not exist yet. The request must submit exactly one job, stop no jobs,
+    /// and not ask for an automatic undo (`atomic`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub if_version: Option<u64>,
 }
@@ -48,12 +54,12 @@ pub struct ReleaseRequest {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ReleaseFile {
-    /// The file's name in messages.
+    /// The name by which error messages and warnings refer to the file.
     pub name: String,
     /// The file's contents.
     pub text: String,
-    /// `application/yaml`, `application/json` or `application/toml` [default: detected, also a
-    /// Compose file].
+    /// The file's format: `application/yaml`, `application/json` or `application/toml`. If absent,
+    /// the format is detected from the text, which may then also be a Compose file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub content_type: Option<String>,
     /// The variables of a Compose file, as the text of a `.env` file.
@@ -61,18 +67,22 @@ pub struct ReleaseFile {
     pub variables: Option<String>,
 }
 
-/// The release that a submission has made or continues.
+/// The part of a job submission's response that identifies the release. A release is a numbered
+/// record of jobs that were submitted together. With the release's number, you can follow and undo
+/// the jobs as one unit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SubmittedRelease {
     /// The owning project.
     pub project: String,
     /// The release's number in its project.
     pub number: u64,
-    /// Whether the submission has made it; otherwise an earlier one of the same jobs has.
+    /// Whether this request created the release. If false, an earlier submission of the same jobs
+    /// created it, and that release continues.
     pub created: bool,
 }
 
-/// What submitting a release would change.
+/// The response to a request to plan a release. It shows what would change if the request's jobs
+/// were submitted together. Nothing is changed.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ReleasePlan {
     /// The plans of the jobs, in the order of the files.
@@ -81,20 +91,25 @@ pub struct ReleasePlan {
     pub removals: Vec<PlannedRemoval>,
 }
 
-/// A job that a release would stop.
+/// A job that a release would stop, in the response to a request to plan the release. A release is
+/// a submission of several jobs as one unit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PlannedRemoval {
     /// The owning project.
     pub project: String,
     /// The job's name in its project.
     pub job: String,
-    /// Whether it would stop before the other jobs are up.
+    /// Whether this job would be stopped early, before the release's other jobs are up. That
+    /// happens if this job was never up, or holds something that another job of the release needs,
+    /// such as a port. Normally, this job would be stopped only after the other jobs are up.
     pub early: bool,
-    /// When it would stop, and why, for example `would stop when the other jobs are up`.
+    /// When the job would stop, and why, for example `would stop when the other jobs are up`.
     pub message: String,
 }
 
-/// A release, with where its jobs stand now.
+/// A response that describes a release, with the current state of its jobs. A release is a numbered
+/// record of jobs that were submitted together. Undoing a release returns the jobs to their earlier
+/// definitions. The undo is itself recorded as a new release.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ReleaseRow {
     /// The owning project.
@@ -103,40 +118,52 @@ pub struct ReleaseRow {
     pub number: u64,
     /// The time of the submission.
     pub at: Time,
-    /// The caller that has made it.
+    /// The caller that submitted the release.
     pub by: String,
-    /// Whether the failure of one job undoes the others.
+    /// Whether the cluster automatically undoes the whole release if one of the release's jobs
+    /// fails. The undo returns the jobs to their earlier definitions.
     pub atomic: bool,
-    /// `deploying` or `blocked` while it is open; then `succeeded`, `failed` or `superseded`.
+    /// The release's state. A release in progress is `deploying`, or `blocked` while a job has
+    /// failed or waits for an operator. An ended release is `succeeded`, `failed` or `superseded`.
+    /// `superseded` means that one of the jobs got another definition before the release ended.
     pub state: ReleaseState,
-    /// The reason for the state, in one line; may be empty.
+    /// The reason why the release is in its current state, in one line. It may be empty.
     pub message: String,
-    /// Whether it is about to be undone, because it is atomic and one of its jobs has failed.
+    /// Whether the cluster is about to undo this release, because one of its jobs has failed and
+    /// the release was submitted with automatic undo (`atomic`).
     pub undoing: bool,
-    /// The number of the release that it undoes.
+    /// If this release is an undo, the number of the earlier release that it undoes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undoes: Option<u64>,
-    /// The number of its last undo, which may not have succeeded.
+    /// The number of the latest release that was made to undo this one. That undo has not
+    /// necessarily succeeded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undone_by: Option<u64>,
-    /// The state of that release, while it is kept.
+    /// The state of the latest release that was made to undo this one. Absent if there is no such
+    /// release, or if the cluster no longer keeps it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undo_state: Option<ReleaseState>,
-    /// Why it was not undone, although it is atomic and has failed; of an undo, why a job could not
-    /// return.
+    /// The reason why an undo did not take place. If this release has failed and was submitted with
+    /// automatic undo (`atomic`), the text says why the cluster did not undo the release. If this
+    /// release is itself an undo, the text says why a job could not return to its earlier
+    /// definition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undo_refusal: Option<String>,
-    /// The jobs that it has changed, and the unchanged ones that were not up yet.
+    /// The jobs whose progress the release tracks. The list has every job that the release changed.
+    /// The list also has each unchanged job that was not up yet when the release was submitted.
     pub jobs: Vec<ReleaseJobRow>,
-    /// The jobs that leave with it.
+    /// The jobs that the release was asked to stop.
     pub removals: Vec<RemovalRow>,
-    /// The number of its jobs that are left out, since the caller may not read them.
+    /// The number of the release's jobs that this response omits, because the caller may not read
+    /// them.
     pub hidden: u64,
 }
 
 open_enum! {
-    /// The state of a release. It is `blocked` while a job has failed or waits for an operator; a
-    /// retry can still make it succeed. It is `superseded` if a job was redefined before its end.
+    /// The state of a release, in a response. A release is a submission of several jobs as one
+    /// unit. The release is `blocked` while a job has failed or waits for an operator; a retry can
+    /// still make it succeed. The release is `superseded` if one of its jobs got another definition
+    /// before the release ended.
     ReleaseState {
         Deploying = "deploying",
         Blocked = "blocked",
@@ -146,43 +173,52 @@ open_enum! {
     }
 }
 
-/// A job of a release.
+/// One job of a release, in a response. A release is a submission of several jobs as one unit.
+/// Undoing the release returns the jobs to their earlier definitions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ReleaseJobRow {
     /// The job's name in the release's project.
     pub job: String,
-    /// The job's type; absent if it was deleted.
+    /// The job's type, such as `service`. Absent if the job was deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub r#type: Option<String>,
-    /// The version to which an undo returns; absent if the job was new or stopped.
+    /// The job's last good version before this release. A good version is one that was healthy or
+    /// had completed. Undoing the release returns the job to this version. Absent if the job was
+    /// new or stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<u64>,
-    /// The version that first had the definition which the release has given the job.
+    /// The version of the job that the release deploys. If the release left the job's definition
+    /// unchanged, or is an undo, the value is the earlier version with which that definition was
+    /// submitted.
     pub after: u64,
     /// The job's current version; absent if it was deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
-    /// Where the job stands with the release's definition.
+    /// How far the job has got with deploying the definition that the release submitted.
     pub state: ReleaseJobState,
-    /// Whether an undo has not returned it yet, since it keeps its routes until another job is up.
-    /// `version` is then still the one that is undone.
+    /// Whether an undo has postponed this job's return to the earlier definition. That happens if
+    /// this job must keep serving load balancer routes until another job is up and can take over
+    /// the routes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deferred: bool,
-    /// Healthy replicas with the release's definition.
+    /// The number of healthy replicas that run the definition that the release submitted.
     pub healthy_new: u32,
-    /// Healthy replicas with another definition.
+    /// The number of the job's healthy replicas that run a definition other than the one that the
+    /// release submitted.
     pub healthy_other: u32,
     /// What the job waits for, or why it has failed, in one line; may be empty.
     pub message: String,
-    /// The job that keeps this one from starting until an operator acts.
+    /// Another job that blocks this job. An operator must act on the other job before this job can
+    /// start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub blocked_by: Option<BlockingJob>,
 }
 
 open_enum! {
-    /// Where a job stands with the definition of a release. A batch job is `up` once it has
-    /// completed. A job is `reverted` if it has gone back by itself, and `redefined` if a caller or
-    /// an undo has given it another definition.
+    /// The progress of one job of a release, in a response. A release is a submission of several
+    /// jobs as one unit. `up`: the submitted definition is deployed, or a batch job has completed.
+    /// `reverted`: the job has automatically returned to an earlier version. `redefined`: a caller
+    /// or an undo of the release has given the job another definition.
     ReleaseJobState {
         Up = "up",
         Deploying = "deploying",
@@ -193,24 +229,31 @@ open_enum! {
     }
 }
 
-/// A job that leaves with a release.
+/// A job that a release was asked to stop, in a response. A release is a submission of several jobs
+/// as one unit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RemovalRow {
     /// The job's name in the release's project.
     pub job: String,
     /// Whether the release has stopped the job.
     pub state: RemovalState,
-    /// Why it was stopped: `replaced` or `never_up`; or before its successors were up, for their
-    /// `port`, `volume`, `host_path`, `device`, `host_name`, `quota` or `capacity`.
+    /// Why the job was stopped. `replaced`: the release's other jobs are up. `never_up`: this job
+    /// had never been up. The values `port`, `volume`, `host_path`, `device`, `host_name`, `quota`
+    /// and `capacity` each name a resource. This job was stopped early because another job of the
+    /// release needed that resource.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<String>,
-    /// The state in words, with the remedy for a removal that was left undone.
+    /// A sentence that says whether the release has stopped the job. If the release has ended and
+    /// the job still runs, the text also says what to do.
     pub message: String,
 }
 
 open_enum! {
-    /// The state of a removal. It is `left_undone` if the release has ended and the job still runs,
-    /// and `cancelled` if the job was submitted again or stopped by other means, or after an undo.
+    /// The progress of stopping a job as part of a release. A release is a submission of several
+    /// jobs as one unit, and can also stop jobs. `pending`: the job will stop when the release's
+    /// other jobs are up. `stopped`: the release has stopped the job. `left_undone`: the release
+    /// has ended, and the job still runs. `cancelled`: the job was submitted again or stopped by
+    /// other means, or the release was undone.
     RemovalState {
         Pending = "pending",
         Stopped = "stopped",
@@ -219,49 +262,55 @@ open_enum! {
     }
 }
 
-/// A request to undo a release.
+/// A request to undo a release. A release is a submission of several jobs as one unit. The jobs
+/// that the release changed or stopped return to their earlier definitions. The jobs that it added
+/// are stopped.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct UndoRequest {
-    /// The names of the release's jobs that stay as they are.
+    /// The names of the jobs to leave out of the undo. These jobs stay unchanged.
     pub except: Vec<String>,
     /// Whether to only return what would change.
     pub dry_run: bool,
 }
 
-/// What an undo has changed, or would change.
+/// The response to a request to undo a release. A release is a submission of several jobs as one
+/// unit. The response lists what the undo has changed, or would change in a dry run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct UndoReply {
     /// The owning project.
     pub project: String,
     /// The number of the release that is undone.
     pub undoes: u64,
-    /// The number of the new release; absent in a dry run.
+    /// The number of the new release that carries out the undo; absent in a dry run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub release: Option<u64>,
     /// The jobs that return to an earlier version.
     pub returns: Vec<UndoReturn>,
-    /// The jobs that the release has added, which stop when the others are up.
+    /// The jobs that the undo stops, because the undone release had added them. These jobs are
+    /// stopped last, after the other jobs have returned to their earlier versions and are up.
     pub stops: Vec<String>,
     /// The jobs that have their earlier definition already.
     pub unchanged: Vec<String>,
-    /// Warnings, for example about a secret that has changed since.
+    /// Warnings, for example about a secret that has changed since the undone release.
     pub warnings: Vec<String>,
-    /// What an undo does not return, in words: data and secrets.
+    /// A text to show to the user, as a reminder that an undo does not restore data or secrets.
     pub note: String,
 }
 
-/// A job that returns to an earlier version.
+/// A job that returns to an earlier version, in the response to a request to undo a release. A
+/// release is a submission of several jobs as one unit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct UndoReturn {
     /// The job's name in the release's project.
     pub job: String,
-    /// The job's type. A `batch` job gets its earlier definition without a run.
+    /// The job's type. A `batch` job gets its earlier definition back, but does not run again.
     pub r#type: String,
-    /// The version to which it returns.
+    /// The earlier version whose definition the job gets back.
     pub to: u64,
-    /// The new version, which has the definition of `to`; absent in a dry run, and if the job keeps
-    /// its routes until another one can take them.
+    /// The new version of the job that the undo creates, as a copy of the earlier definition.
+    /// Absent in a dry run. Also absent if the undo of this job is postponed until another job can
+    /// take over this job's load balancer routes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
 }

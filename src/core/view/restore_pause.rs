@@ -5,14 +5,18 @@ use utoipa::ToSchema;
 
 use super::open_enum::open_enum;
 
-/// What restores have paused, until `POST /v1/snapshot/resume`.
+/// A response that lists the work that is paused because a snapshot of the cluster's state was
+/// restored. Restoring pauses work that affects outside systems, such as notifications and backups,
+/// since another cluster may still do that work. `POST /v1/snapshot/resume` resumes the work.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RestorePauseStatus {
-    /// Whether the cluster is a rehearsal, in which a new agent resumes nothing.
+    /// Whether the snapshot was restored as a drill on a test cluster. After a normal restore,
+    /// alert notifications resume as soon as a new agent joins the cluster. After a drill, the
+    /// notifications stay paused even then.
     pub rehearsal: bool,
     /// The paused work, by kind; empty if nothing is paused.
     pub items: Vec<PausedWork>,
-    /// The reason for the pause, as a clause; empty if nothing is paused.
+    /// The reason for the pause, as a phrase to show to the user. Empty if nothing is paused.
     pub message: String,
 }
 
@@ -23,32 +27,41 @@ impl RestorePauseStatus {
     }
 }
 
-/// The paused work of one kind.
+/// One kind of paused work, such as backups, in a response. Restoring a snapshot of the cluster's
+/// state pauses work that affects outside systems.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PausedWork {
     pub kind: PausedWorkKind,
-    /// The names of the paused objects; empty for a kind without names.
+    /// The names of what is paused, for example the names of workflows. Empty if the paused work is
+    /// the ordering of certificates, or the export of the audit log and traces.
     pub names: Vec<String>,
-    /// The kind and its first names, in words.
+    /// A line for display that names the kind of work and the first few paused objects.
     pub message: String,
 }
 
 open_enum! {
-    /// A kind of work that acts on the outside.
+    /// A kind of work that restoring a snapshot can pause, because the work affects systems outside
+    /// the cluster. `receivers` means sending alert notifications. `pools` means growing and
+    /// shrinking node pools. `sources` means deploying from Git repositories. `certificates` means
+    /// ordering TLS certificates through ACME. `exports` means sending out the audit log and
+    /// traces.
     PausedWorkKind {
-        /// Heartbeats too.
+        /// Notifications about alerts, and the regular heartbeat requests to outside monitoring
+        /// services.
         Receivers = "receivers",
         Backups = "backups",
         Pools = "pools",
-        /// With their previews and reports.
+        /// Deployments from Git repositories. The pause also covers previews, which are temporary
+        /// deployments of branches, and the sending of reports about deployments.
         Sources = "sources",
-        /// Their schedules, steps and notifications.
+        /// The schedules, steps and notifications of workflows.
         Workflows = "workflows",
         BatchJobs = "batch_jobs",
         ZkMigrations = "zk_migrations",
-        /// Orders by ACME, with their DNS records.
+        /// Requests for TLS certificates to an ACME certificate authority, and the DNS records for
+        /// these requests.
         Certificates = "certificates",
-        /// Of the audit log and of traces.
+        /// Exports of the audit log and of traces.
         Exports = "exports",
     }
 }

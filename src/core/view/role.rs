@@ -9,48 +9,59 @@ use super::access::TokenCreated;
 use super::time::Time;
 use crate::model::issuer::{AuthMethod, Issuer};
 
-/// A role.
+/// A response that describes a role. A role is a named set of permissions. A binding grants the
+/// role to a user, a group, an API token, a job or a Git source.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RoleRow {
     /// The role's name.
     pub name: String,
-    /// Whether the role is one of the four that every cluster has.
+    /// Whether the role is one of the four predefined roles that every cluster has.
     pub built_in: bool,
     /// The permissions of the role, for example `write:job:web-*`.
     pub rules: Vec<String>,
-    /// The role's bindings that the caller may see.
+    /// The bindings that grant this role. Each names one holder: a user, a group, an API token, a
+    /// job or a source (a Git repository that the cluster deploys from). The list has only the
+    /// bindings that the caller may see.
     pub bindings: Vec<BindingRow>,
 }
 
-/// A request to create or replace a custom role.
+/// A request to create or replace a custom role. A role is a named set of permissions for access
+/// control.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RoleRequest {
-    /// The permissions of the role: `VERB:KIND`, or `VERB:KIND:PATTERN`.
+    /// The permissions of the role, each as `VERB:KIND` or `VERB:KIND:PATTERN`. For example,
+    /// `read:job` allows reading jobs, and `write:job:web-*` allows changing the jobs whose names
+    /// match `web-*`.
     pub rules: Vec<String>,
 }
 
-/// The holder of a role.
+/// A role binding, in a response. A binding grants the permissions of a role to one holder, in one
+/// project or in the whole cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct BindingRow {
-    /// The holder: `user:ISSUER/NAME`, `group:ISSUER/NAME`, `source:NAME`, `token:NAME` or
-    /// `job:NAME`.
+    /// Who gets the role: `user:ISSUER/NAME`, `group:ISSUER/NAME`, `source:NAME`, `token:NAME` or
+    /// `job:NAME`. ISSUER is the name of an external identity provider. A source is a Git
+    /// repository that the cluster deploys from.
     pub subject: String,
-    /// The only project where the binding counts; absent: the whole cluster.
+    /// The project in which the binding grants the role. Absent if it grants the role in the whole
+    /// cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
 }
 
-/// The settings of an issuer: `url` for OpenID Connect, or `client_ca` for client certificates.
+/// The settings of an issuer, in a request or a response. An issuer is an external identity
+/// provider that the cluster trusts. Set `url` for OpenID Connect, or `client_ca` for client
+/// certificates.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct IssuerSettings {
-    /// The claim `iss` of the issuer's tokens.
+    /// The URL of the OpenID Connect provider, as in the claim `iss` of its tokens.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
-    /// The authorities of the issuer's web server (PEM) [default: those that a server's host
-    /// trusts].
+    /// The CA certificates (PEM) with which orch verifies the issuer's HTTPS server [default: the
+    /// CA certificates that are trusted on the orch server's host].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca: Option<String>,
     /// orch's client ID at the issuer, for logins.
@@ -62,7 +73,9 @@ pub struct IssuerSettings {
     /// The scopes that a login asks for beside `openid` [default: email, profile].
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub scopes: Vec<String>,
-    /// The claim `aud` of JWTs that programs send; absent: they are not accepted.
+    /// The value that the claim `aud` must have when a program sends one of this issuer's JWTs
+    /// directly to the API. If no value is set, the API does not accept JWTs that are sent this
+    /// way.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub audience: Option<String>,
     /// The claim with the user's name [default: sub].
@@ -71,129 +84,144 @@ pub struct IssuerSettings {
     /// The claim with the user's groups [default: groups].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub groups_claim: Option<String>,
-    /// The separator of groups in a string claim [default: the string is one group].
+    /// The separator between group names, if the claim with the user's groups is a single string
+    /// [default: the string is one group].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub groups_separator: Option<String>,
-    /// Claims that each token must have, each with a pattern.
+    /// The claims that each of the issuer's tokens must have. Each key is the name of a claim. The
+    /// value is a pattern that the claim must match.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub require: BTreeMap<String, String>,
     /// How long a login is valid [default: 12h].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ttl: Option<String>,
-    /// The authorities that sign client certificates (PEM).
+    /// The CA certificates (PEM) that sign client certificates.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client_ca: Option<String>,
 }
 
-/// An issuer.
+/// A response that describes an issuer. An issuer is an external identity provider that the cluster
+/// trusts. An issuer is either an OpenID Connect provider or a CA of client certificates.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct IssuerRow {
-    /// The issuer's name in subjects.
+    /// The issuer's name, which role bindings use as ISSUER in `user:ISSUER/NAME` and
+    /// `group:ISSUER/NAME`.
     pub name: String,
     /// The issuer's settings.
     pub settings: IssuerSettings,
-    /// The time when the issuer was last written.
+    /// The time when the issuer's settings were last saved.
     pub changed_at: Time,
-    /// The caller that last wrote the issuer.
+    /// The caller that last saved the issuer's settings.
     pub changed_by: String,
 }
 
-/// The issuers that users can log in with.
+/// A response that lists the issuers with which users can log in. These issuers are external OpenID
+/// Connect providers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LoginChoices {
     /// The names of the issuers.
     pub issuers: Vec<String>,
-    /// Whether this server has `/v1/login/device`.
+    /// Whether this server supports logins by the OAuth device flow, at `/v1/login/device`.
     #[serde(default)]
     pub device_flow: bool,
 }
 
-/// A request to begin a login.
+/// A request to begin a user's login in a browser, through an OpenID Connect provider.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LoginRequest {
-    /// The issuer.
+    /// The name of the issuer (OpenID Connect provider) to log in with.
     pub issuer: String,
     /// The URL to which the issuer redirects the browser.
     pub redirect_uri: String,
 }
 
-/// A login that has begun.
+/// The response to a request to begin a login through an OpenID Connect provider. The user
+/// continues in a browser.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LoginBegun {
-    /// The issuer's page, for a browser.
+    /// The URL of the identity provider's login page, which the user opens in a browser.
     pub url: String,
-    /// A secret that the client keeps until it finishes the login.
+    /// A secret that the client keeps, and sends back in the request that finishes the login.
     pub ticket: String,
 }
 
-/// A request to finish a login.
+/// A request to finish a login through an OpenID Connect provider. The client sends it after the
+/// provider has redirected the user's browser back.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LoginAnswer {
-    /// The issuer, as in the request that began the login.
+    /// The name of the OpenID Connect provider, as in the request that began the login.
     pub issuer: String,
     /// The redirect URL, as in the request that began the login.
     pub redirect_uri: String,
     /// The ticket that was returned when the login began.
     pub ticket: String,
-    /// The query with which the browser came back, without `?`.
+    /// The query string of the URL to which the identity provider redirected the browser, without
+    /// the leading `?`.
     pub answer: String,
 }
 
-/// A login that has succeeded.
+/// The response to a successful login through an OpenID Connect provider. It has the user's new API
+/// token.
 #[derive(Clone, Serialize, Deserialize, ToSchema)]
 pub struct LoginFinished {
-    /// The login's token.
+    /// The API token that was created for the user by this login.
     #[serde(flatten)]
     pub created: TokenCreated,
-    /// The reason why the login may lack groups that the user has.
+    /// A warning that the login's token may lack some of the user's groups, with the reason.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
 
-/// A request to begin a login by the device flow (RFC 8628).
+/// A request to begin a login by the OAuth device flow (RFC 8628). The user confirms such a login
+/// with a browser on any machine.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DeviceRequest {
-    /// The issuer.
+    /// The name of the issuer (OpenID Connect provider) to log in with.
     pub issuer: String,
 }
 
-/// A login that the user has to confirm with a browser on any machine.
+/// The response to a request to begin a login by the OAuth device flow. The user has to confirm the
+/// login with a browser on any machine. Meanwhile the client polls for the result.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeviceBegun {
-    /// The issuer's page.
+    /// The URL of the identity provider's page on which the user confirms the login. On that page,
+    /// the user enters the code that this response has in `user_code`.
     pub url: String,
-    /// The code that the user enters on the issuer's page.
+    /// The code that the user enters on the identity provider's page, to confirm the login.
     pub user_code: String,
-    /// The issuer's page with the code filled in, if the issuer has one.
+    /// The URL of the identity provider's page with the user's code already filled in, if the
+    /// provider offers such a URL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub url_with_code: Option<String>,
-    /// A secret with which the client polls.
+    /// A secret that the client sends with each request that polls for the login's result.
     pub ticket: String,
     /// Seconds to wait before each poll.
     pub interval: u64,
-    /// Seconds until the code expires.
+    /// The number of seconds that the user has left to confirm the login.
     pub expires_in: u64,
 }
 
-/// A poll for whether a login by the device flow is confirmed.
+/// A request that asks whether the user has confirmed a login by the OAuth device flow. The client
+/// repeats the request until the login ends.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DevicePoll {
-    /// The issuer, as in the request that began the login.
+    /// The name of the OpenID Connect provider, as in the request that began the login.
     pub issuer: String,
     /// The ticket that was returned when the login began.
     pub ticket: String,
 }
 
-/// A login by the device flow that is not confirmed yet.
+/// The response to a client that polls for a login by the OAuth device flow, if the user has not
+/// confirmed the login yet.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DevicePending {
-    /// Whether the client has to add 5 seconds to its interval.
+    /// Whether the client has to wait 5 seconds longer between polls from now on.
     pub slow_down: bool,
-    /// The least interval in seconds from now on, if the issuer names one.
+    /// The minimum number of seconds between polls from now on, if the identity provider names one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub interval: Option<u64>,
 }

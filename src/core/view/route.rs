@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// A port of a job that is exposed through proxies.
+/// A route, in a response. A route exposes a port of a job through proxies, which are orch's load
+/// balancers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RouteRow {
     /// The job's project.
@@ -14,16 +15,21 @@ pub struct RouteRow {
     pub job: String,
     /// The port's name.
     pub port: String,
-    /// The `mode` of the job file, for example `http`.
+    /// How proxies handle the route's traffic, for example `http`. The job file sets this with the
+    /// route's key `mode`.
     pub mode: String,
-    /// The places where the port is exposed: a host name with a path, or `port 10000`.
+    /// Where clients reach the route on the proxies. Each entry is a host name with a path, or a
+    /// port of the proxies, written like `port 10000`.
     pub places: Vec<String>,
-    /// The URLs of the places that have a host name, by place, while a proxy serves them.
+    /// The route's URLs. Each key is a host name of the route, followed by the path. The value is
+    /// the full URL for that host name and path. A URL is listed only while a proxy serves the URL.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub urls: BTreeMap<String, String>,
-    /// The groups of proxies that serve the route, beside the proxies without a group.
+    /// The names of the groups of proxies that serve the route. A proxy joins a group by being
+    /// started with the flag `--proxy-group`. A proxy without that flag serves all routes.
     pub groups: Vec<String>,
-    /// The job-file keys of the rules that the route uses, for example `rate_limit`.
+    /// The traffic rules that the job file sets for the route. Each is named by its key in the job
+    /// file, for example `rate_limit`.
     pub rules: Vec<String>,
     /// The number of replicas that receive the route's traffic.
     pub ready: u32,

@@ -15,7 +15,8 @@ use crate::model::run::StepStatus;
 use crate::model::workflow::{GateCondition, ValueKind};
 use crate::open_enum::open_enum;
 
-/// A run in a list.
+/// A run of a workflow, in a response that lists runs. A run is one numbered execution of a
+/// workflow.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RunRow {
     /// The owning project.
@@ -34,19 +35,25 @@ pub struct RunRow {
     pub paused: bool,
     /// The reason why the run is in its state, or what it waits for; may be empty.
     pub message: String,
-    /// A stable code for `message`, if it has one.
+    /// A stable, machine-readable code for the reason for the current state, if that reason has a
+    /// code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
-    /// The text of `message` without the command that lets the run continue, if it ends with one.
+    /// The explanation of the current state, without a suggested command. The full explanation is
+    /// in the field `message`, and may end with a command that the user can enter to continue the
+    /// run. This field is present only if `message` ends with such a command.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
-    /// The trigger that started the run: `hand`, `schedule`, `webhook`, `run`, `variable`,
-    /// `completed`, `failed`, `deployed`, `push` or `backfill`.
+    /// What started the run: `hand` (a manual request), `schedule`, `webhook`, `run` (another run),
+    /// `variable` (a variable was written), `push` (a Git commit), `backfill` (a request to catch
+    /// up on past scheduled times), `completed` (another job has succeeded), `failed` (another job
+    /// has failed), or `deployed` (another job was deployed).
     pub trigger: String,
     /// The ID of the Git commit that the run is for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<String>,
-    /// The scheduled time that the run is for, with the offset of the schedule's zone.
+    /// For a scheduled run, the time for which it was scheduled. It includes the UTC offset of the
+    /// schedule's time zone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time: Option<String>,
     /// The number of the run's steps.
@@ -55,7 +62,7 @@ pub struct RunRow {
     pub steps_ended: u32,
     /// The time when the run was created.
     pub created_at: Time,
-    /// The time when the run's first step could start.
+    /// The time when the run's first step was allowed to start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started_at: Option<Time>,
     /// The time when the run ended.
@@ -64,7 +71,8 @@ pub struct RunRow {
 }
 
 open_enum! {
-    /// The state of a run.
+    /// The state of a run of a workflow, in a response. A run is one numbered execution of a
+    /// workflow. `queued` means that the run waits for an earlier run of the same workflow.
     RunState {
         Queued = "queued",
         Running = "running",
@@ -86,10 +94,11 @@ impl From<ModelRunStatus> for RunState {
     }
 }
 
-/// A run with its steps.
+/// A response that describes a run of a workflow, with its steps. A run is one numbered execution
+/// of a workflow.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct RunStatus {
-    /// The run's row in the list of runs.
+    /// The run's summary, with the same fields as in the list of runs.
     #[serde(flatten)]
     pub row: RunRow,
     /// The run's inputs.
@@ -101,14 +110,18 @@ pub struct RunStatus {
     pub outputs: BTreeMap<String, Value>,
     /// The run's steps, in the order of the job file.
     pub tree: Vec<StepRow>,
-    /// The amounts that the run and its steps have spent, with their budgets.
+    /// The amounts that the run and the run's steps have spent. Each amount is listed with the
+    /// budget that applies. A budget limits what runs of workflows may spend.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub spending: Vec<Spending>,
-    /// The hash of the run's ledger so far.
+    /// The hash of the latest entry in the run's ledger. The ledger is a hash-chained log of what
+    /// has happened in the run.
     pub ledger: String,
 }
 
-/// A step of a run.
+/// A step in a run of a workflow, in a response. A step with a `matrix` executes once for each
+/// combination of the matrix's values. Each such execution is called a cell. A step without a
+/// matrix has one cell.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct StepRow {
     /// The step's name.
@@ -119,22 +132,26 @@ pub struct StepRow {
     pub state: StepRowState,
     /// The reason why the step is in its state, or what it waits for; may be empty.
     pub message: String,
-    /// A stable code for `message`, if it has one.
+    /// A stable, machine-readable code for the reason for the current state, if that reason has a
+    /// code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
-    /// The text of `message` without the command that lets the run continue, if it ends with one.
+    /// The explanation of the current state, without a suggested command. The full explanation is
+    /// in the field `message`, and may end with a command that the user can enter to continue the
+    /// run. This field is present only if `message` ends with such a command.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
-    /// The command that lets the step continue, if `message` suggests one.
+    /// A command that the user can enter to let the step continue, if orch suggests one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub command: Option<String>,
-    /// The text of `message` without the time until the next attempt; only while the step is
-    /// retrying.
+    /// The reason why the step's last attempt failed. Present only while the step's state is
+    /// `retrying`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_failure: Option<String>,
-    /// The steps that this one needs.
+    /// The names of the steps that this step depends on.
     pub needs: Vec<String>,
-    /// The values that an approval or signal must provide, with their types.
+    /// If the step waits for an approval or a signal: the names of the values that the approval or
+    /// signal must provide, each with its type.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub answers: BTreeMap<String, String>,
     /// The number of the step's cells; 1 without a matrix.
@@ -143,10 +160,10 @@ pub struct StepRow {
     pub cells_ended: u32,
     /// The number of cells that have failed.
     pub cells_failed: u32,
-    /// The step's cells; those that have not succeeded come first, and at most 200 are shown.
-    /// Without a matrix, the only one.
+    /// The step's cells, at most 200; those that have not succeeded come first. A step without a
+    /// matrix has exactly one.
     pub shown: Vec<CellRow>,
-    /// The time when the step first could start.
+    /// The time when the step was first allowed to start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started_at: Option<Time>,
     /// The time when the step ended.
@@ -155,7 +172,10 @@ pub struct StepRow {
 }
 
 open_enum! {
-    /// What a step of a workflow does.
+    /// What a step of a workflow does. `task` runs a container or process, `job` starts or deploys
+    /// another job, and `publish` sends a message to a topic (a message queue). The others wait:
+    /// `approve` for an approval, `signal` for a signal sent through the API, `sleep` for a time,
+    /// and `check` for a condition.
     StepKind {
         Task = "task",
         Job = "job",
@@ -179,7 +199,10 @@ impl From<&GateCondition> for StepKind {
 }
 
 open_enum! {
-    /// The state of a step of a run, or of one cell of its matrix.
+    /// The state of a step in a run of a workflow, or of one cell of the step. A cell is the step's
+    /// execution for one combination of the values in its `matrix`. `pending`: earlier steps have
+    /// not ended. `queued`: the step waits for a node, or for other steps in its `concurrency`
+    /// group to end. `waiting`: the step waits for an answer, a condition or a time.
     StepRowState {
         Pending = "pending",
         Queued = "queued",
@@ -209,26 +232,31 @@ impl From<StepStatus> for StepRowState {
     }
 }
 
-/// A cell of a step.
+/// One execution of a workflow's step, in a response. Such an execution is called a cell. A step
+/// with a `matrix` has a cell for each combination of the matrix's values. Any other step has one
+/// cell.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct CellRow {
     /// The cell's number, from 0.
     pub cell: u32,
-    /// The values of the matrix.
+    /// The combination of matrix values that this cell runs with, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schema(value_type = Object)]
     pub matrix: BTreeMap<String, Value>,
-    /// The cell's state, as that of a step.
+    /// The cell's state, which has the same possible values as a step's state.
     pub state: StepRowState,
     /// The reason why the cell is in its state, or what it waits for; may be empty.
     pub message: String,
-    /// A stable code for `message`, if it has one.
+    /// A stable, machine-readable code for the reason for the current state, if that reason has a
+    /// code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
-    /// The text of `message` without the command that lets the run continue, if it ends with one.
+    /// The explanation of the current state, without a suggested command. The full explanation is
+    /// in the field `message`, and may end with a command that the user can enter to continue the
+    /// run. This field is present only if `message` ends with such a command.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
-    /// The question that the cell asks while it runs.
+    /// The question that the cell's running task has asked. The task waits for the answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub question: Option<QuestionRow>,
     /// The number of the cell's last attempt; 0 before the first.
@@ -239,10 +267,12 @@ pub struct CellRow {
     /// The node of the last attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
-    /// The outcome of the cell's cache lookup, if its step has `cache`.
+    /// The outcome of looking for a cached result of the cell; only if its step has the key `cache`
+    /// in the job file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cache: Option<CacheStatus>,
-    /// The job or run that the cell has started.
+    /// The job version or workflow run that this cell has started. Present only if the step starts
+    /// another job or workflow, and only while the cell is running.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,
     /// The cell's outputs, for later steps.
@@ -251,23 +281,28 @@ pub struct CellRow {
     pub outputs: BTreeMap<String, Value>,
 }
 
-/// The ledger of a run.
+/// A response with the ledger of a workflow's run. The ledger is a hash-chained log of what has
+/// happened in the run, and who caused it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Ledger {
     /// The entries, oldest first.
     pub entries: Vec<LedgerRow>,
-    /// The hash of the last entry, which covers all before it.
+    /// The hash of the ledger's last entry. Since the entries are chained, this hash also covers
+    /// all earlier entries.
     pub hash: String,
-    /// The server that answers.
+    /// The name of the server that sent this response.
     pub server: String,
 }
 
-/// An entry of a ledger.
+/// An entry in the ledger of a workflow's run, in a response. The ledger is a hash-chained log of
+/// what has happened in the run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LedgerRow {
     /// The time of the entry.
     pub at: Time,
-    /// The step, with its cell; empty: the whole run.
+    /// The name of the step that the entry is about. If the step executes once for each combination
+    /// of values in a `matrix`, the number of the execution is included. Absent if the entry is
+    /// about the whole run.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub step: String,
     /// The kind of the entry: what happened, in one word.
@@ -275,23 +310,25 @@ pub struct LedgerRow {
     /// The actor: who or what caused the entry; may be empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub by: String,
-    /// Details; may be empty.
+    /// The details of what happened, in words. It may be empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub text: String,
-    /// A stable code for `text`, if it has one.
+    /// A stable, machine-readable code for the details of what happened, if they have a code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
-    /// The SHA-256 digest of the previous entry's hash and of this entry.
+    /// The SHA-256 digest that is calculated over two inputs: the previous entry's hash, and this
+    /// entry.
     pub hash: String,
 }
 
-/// A request to start a run.
+/// A request to start a run of a workflow. A run is one numbered execution of a workflow.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StartRun {
     /// The workflow.
     pub job: String,
-    /// Whether cached steps run too, also those of the workflows that the run starts.
+    /// Whether to execute steps even if a cached result exists for them. This also applies to the
+    /// workflows that the run starts.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub no_cache: bool,
     /// Values for the workflow's inputs.
@@ -300,33 +337,37 @@ pub struct StartRun {
     pub inputs: BTreeMap<String, Value>,
 }
 
-/// A request to answer a gate of a run.
+/// A request to approve, reject or answer a waiting step in a run of a workflow. Such a step waits
+/// for an approval, a signal or the answer to a question.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AnswerRequest {
-    /// The step.
+    /// The name of the step that waits for the answer.
     pub step: String,
-    /// Whether the run may continue.
+    /// True approves, so that the run continues; false rejects.
     pub yes: bool,
-    /// The values that the gate requires.
+    /// The values that the waiting step asks for, by name.
     #[serde(default)]
     #[schema(value_type = Object)]
     pub answers: BTreeMap<String, Value>,
 }
 
-/// An open question of a running step.
+/// An open question, in a response. A running step of a workflow has asked the question, and waits
+/// for the answer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct QuestionRow {
-    /// The `step` to send with the answer: with a matrix, for example `test.2`.
+    /// The step that has asked. Send this value as `step` in the request that answers the question.
+    /// If the step executes once for each combination of values in a `matrix`, the value includes
+    /// the number of the execution, for example `test.2`.
     pub step: String,
-    /// The name of the value in `answers`.
+    /// The question's name. The request that answers it uses this name as the key in its `answers`.
     pub name: String,
     /// The type of the answer's value.
     #[serde(rename = "type")]
     pub kind: AnswerType,
     /// The text of the question.
     pub text: String,
-    /// The answer that applies after the timeout.
+    /// The answer that is used if nobody answers before the question times out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default: Option<String>,
     /// The time when the question times out.
@@ -334,7 +375,8 @@ pub struct QuestionRow {
 }
 
 open_enum! {
-    /// The type of the value that answers a question.
+    /// The type of value that is expected as the answer to a question. A running step of a workflow
+    /// can ask such a question.
     AnswerType {
         String = "string",
         Number = "number",
@@ -354,24 +396,29 @@ impl From<ValueKind> for AnswerType {
     }
 }
 
-/// A request to pause, resume or cancel runs.
+/// A request to pause, resume or cancel runs of workflows. A run is one numbered execution of a
+/// workflow.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ControlRuns {
     /// The action: `pause`, `resume` or `cancel`.
     pub action: String,
-    /// Only the runs of this workflow; without it, those of all in the project.
+    /// Only the runs of this workflow. If absent, the runs of all workflows in the project.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,
-    /// The number of the only run of `job` to change.
+    /// Only the run with this number. The request must also name the run's workflow, in `job`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<u32>,
-    /// Whether cleanup steps don't run, and those that do are stopped; only with `cancel`.
+    /// Whether to cancel without cleanup. Cleanup steps are the steps that normally still run after
+    /// a cancellation. If this is true, no cleanup step is started, and running cleanup steps are
+    /// stopped. This field applies only to the action `cancel`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub now: bool,
 }
 
-/// The reply to a call of a webhook that has started no run, because of `overlap: skip`.
+/// The response to an incoming webhook request, if the request did not start the workflow. An
+/// earlier run is still active, and the workflow's setting `overlap: skip` forbids starting another
+/// run meanwhile.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RunSkipped {
     /// The run's state; always `skipped`.
@@ -381,29 +428,33 @@ pub struct RunSkipped {
 }
 
 open_enum! {
-    /// The state of a run that was not started.
+    /// The state in the response to a webhook request that started no run of its workflow. It is
+    /// always `skipped`.
     RunSkippedState {
         Skipped = "skipped",
     }
 }
 
-/// How many runs were changed.
+/// The response to a request that changes runs of workflows, for example by pausing or cancelling
+/// them. It counts the changed runs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RunsChanged {
     /// The number of changed runs.
     pub changed: u32,
 }
 
-/// A request to run steps again.
+/// A request to retry a run of a workflow, by executing some of its steps again.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RetryRequest {
-    /// The step from which to run again; without it, all steps that have failed.
+    /// The name of the step from which the run is repeated. If absent, all steps that have failed
+    /// run again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,
 }
 
-/// The secret with which programs start runs of a workflow. It is never shown again.
+/// The response to a request to create a webhook for a workflow. Programs use the webhook's secret
+/// to start runs of the workflow. The secret is never shown again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HookCreated {
     /// The path to which programs send a POST request.
@@ -412,7 +463,8 @@ pub struct HookCreated {
     pub secret: String,
 }
 
-/// A schedule of a workflow.
+/// A schedule of a workflow, in a response. A schedule starts runs of the workflow at set times,
+/// like cron.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ScheduleRow {
     /// The owning project.
@@ -426,7 +478,8 @@ pub struct ScheduleRow {
     pub next: Option<Time>,
     /// Whether the schedule is paused, so that it starts no runs.
     pub paused: bool,
-    /// The current or last backfill of the workflow.
+    /// The workflow's current or last backfill. A backfill starts runs for scheduled times in the
+    /// past.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backfill: Option<BackfillStatus>,
     /// The last run of the workflow.

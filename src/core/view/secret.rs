@@ -7,7 +7,7 @@ use super::query::ConsistencyChoice;
 use super::time::Time;
 use super::value_change::ValueDeployments;
 
-/// A version of a secret.
+/// One version of a secret, in a response. The secret's value is not included.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SecretRow {
     /// The secret's project.
@@ -20,43 +20,45 @@ pub struct SecretRow {
     pub written_at: Time,
     /// The caller that wrote the version.
     pub written_by: String,
-    /// The key of the keyring that has sealed the version.
+    /// The ID of the encryption key with which the cluster has encrypted this version.
     pub key: String,
-    /// Whether the cluster lacks the key that has sealed the version.
+    /// Whether the cluster lacks the key with which this version is encrypted, so that the value
+    /// can't be read.
     pub lost: bool,
-    /// The jobs that use the secret; only for the newest version.
+    /// The jobs that use the secret. Present only if this is the secret's newest version.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub jobs: Vec<String>,
 }
 
-/// The result of a write.
+/// The response to a request to write a secret's value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SecretWritten {
-    /// The version that has the value.
+    /// The version of the secret that has the written value.
     pub version: u64,
     /// Whether the write has created a new version.
     pub changed: bool,
-    /// The jobs whose replicas are replaced.
+    /// The jobs whose replicas are replaced so that they get the new value.
     pub restarted: Vec<String>,
-    /// The jobs whose replicas get a signal.
+    /// The jobs that are told about the new value by a signal, such as SIGHUP. The replicas of
+    /// these jobs keep running.
     pub signalled: Vec<String>,
     /// The deployments that bring the value to jobs; absent if there are none.
     #[serde(default, skip_serializing_if = "ValueDeployments::is_empty")]
     pub deployments: ValueDeployments,
 }
 
-/// The result of replacing the key.
+/// The response to a request to rotate the key with which the cluster encrypts secrets.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Rekeyed {
-    /// The new key.
+    /// The ID of the new key.
     pub key: String,
-    /// The number of versions that the new key has sealed.
+    /// The number of versions of secrets that were encrypted with the new key.
     pub versions: u64,
-    /// The secrets that no key opens.
+    /// The secrets that none of the cluster's keys can decrypt.
     pub lost: Vec<String>,
 }
 
-/// Parameters of a list of secrets.
+/// Parameters of a request for one page of the list of secrets.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -71,7 +73,7 @@ pub struct ListSecrets {
     pub consistency: ConsistencyChoice,
 }
 
-/// Parameters of a request about one secret.
+/// Parameters that name the project in a request about one secret.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -80,19 +82,20 @@ pub struct OfSecret {
     pub project: Option<String>,
 }
 
-/// Parameters of a write of a secret.
+/// Parameters of a request to write a secret's value.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct WriteSecret {
     /// The secret's project [default: default].
     pub project: Option<String>,
-    /// Whether the response must have all `deployments`; 503 while they are not known yet.
+    /// Whether the response must list every deployment that brings the new value to a job. If so,
+    /// the HTTP status is 503 while those deployments are not known yet.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub deployments: bool,
 }
 
-/// The value of a secret.
+/// Parameters of a request to read a secret's value.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -103,11 +106,13 @@ pub struct ReadSecret {
     pub version: Option<u64>,
 }
 
-/// Parameters of replacing the key that seals secrets.
+/// Parameters of a request to rotate the key with which the cluster encrypts secrets.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct Rekey {
-    /// Whether to discard the keys that no server has, and with them their secrets.
+    /// Whether to rotate the key even if earlier encryption keys are lost on all servers. The
+    /// cluster then stops requiring the lost keys. Secrets that were encrypted with a lost key stay
+    /// unreadable, and are reported as lost.
     pub without_keyring: bool,
 }

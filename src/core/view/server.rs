@@ -11,60 +11,66 @@ use super::time::Time;
 /// The header in which `PUT /v1/snapshot` takes the keyring's file of another cluster, in base64.
 pub const KEYRING_HEADER: &str = "orch-keyring";
 
-/// A server in a list.
+/// One server of the cluster, in a response that lists servers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ServerRow {
     /// The server's name, chosen by the operator.
     pub name: String,
     /// The ID of the server's data directory, as 16 hexadecimal digits.
     pub id: String,
-    /// The server's role: `leader`, `follower` or `learner`.
+    /// The server's role: `leader`, `follower` or `learner`. A learner is a server that does not
+    /// vote.
     pub role: String,
     /// The address of the server's gRPC port, as `host:port`.
     pub rpc_addr: String,
     /// The address of the server's API, as `host:port`.
     pub api_addr: String,
-    /// The index of the server's last log entry; absent if it is unreachable.
+    /// The index of the last entry in the server's Raft log; absent if the server is unreachable.
     pub last_log_index: Option<u64>,
-    /// The index of the last applied log entry; absent if the server is unreachable.
+    /// The index of the last Raft log entry that the server has applied to its state; absent if the
+    /// server is unreachable.
     pub applied_index: Option<u64>,
     /// Whether the server responded.
     pub reachable: bool,
     /// The server's version; absent if it is unreachable.
     pub version: Option<String>,
-    /// The newest log format that the server supports; absent if it is unreachable. The cluster
-    /// uses the newest format that all servers support.
+    /// The newest version of the cluster's storage format that the server supports; absent if the
+    /// server is unreachable. Release 0.5 supports format 5. The cluster uses the newest format
+    /// that all servers support.
     #[serde(default)]
     pub format: Option<u32>,
-    /// The address of the server's ZooKeeper endpoint, as `host:port`; absent if it has none or is
-    /// unreachable.
+    /// The address at which the server serves ZooKeeper clients without TLS, as `host:port`. Absent
+    /// if the server has no such port, or is unreachable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zk_addr: Option<String>,
-    /// The address of the server's ZooKeeper endpoint with TLS, as `host:port`; absent if it has
-    /// none or is unreachable.
+    /// The address at which the server serves ZooKeeper clients with TLS, as `host:port`. Absent if
+    /// the server has no such port, or is unreachable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zk_tls_addr: Option<String>,
-    /// The milliseconds by which the server's clock is ahead of cluster time; negative: behind.
-    /// Absent if the server is unreachable, or of an older release.
+    /// The milliseconds by which the server's clock is ahead of cluster time; negative if the
+    /// server's clock is behind. Cluster time is the common clock that the leader keeps. Absent if
+    /// the server is unreachable, or runs an older release of orch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock_ahead_ms: Option<i64>,
     /// Why the server is failing although it runs; absent if no fault is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault: Option<ServerFault>,
-    /// The server's `fault` in words.
+    /// Why the server is failing although it runs, in words; absent if no fault is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault_message: Option<String>,
 }
 
 open_enum! {
-    /// The fault of a running server: its disk completes no write, or other servers can't call it.
+    /// Why a server is failing although it runs, in a response. `disk_stalled`: the server's disk
+    /// completes no write. `unreachable`: other servers can't connect to the server.
     ServerFault {
         DiskStalled = "disk_stalled",
         Unreachable = "unreachable",
     }
 }
 
-/// The last error of a controller: background work of a server, such as the renewal of certificates.
+/// The last error of a controller, in a response. A controller does background work on a server,
+/// such as renewing certificates.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ControllerErrorRow {
     /// The server's name.
@@ -77,20 +83,23 @@ pub struct ControllerErrorRow {
     pub message: String,
 }
 
-/// Cluster time, and what is wrong with it or with the clocks.
+/// A response with the current cluster time, and with warnings about clocks. Cluster time is the
+/// common clock that the leader keeps, and hands over to the next leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TimeStatus {
     /// The time by which schedules, deadlines and tokens are measured.
     pub cluster_time: Time,
-    /// Warnings about clocks that differ from cluster time, and about an authority that is not
-    /// valid by the clock.
+    /// Warnings about clocks that differ from cluster time. There is also a warning if a clock
+    /// shows a time at which the cluster's CA certificate is not valid.
     pub warnings: Vec<TimeWarning>,
 }
 
-/// A problem caused by a wrong clock, or a number of servers other than `--expect`.
+/// A warning in the cluster's status. Either a wrong clock causes a problem, or the number of
+/// servers differs from the expected number, which the server flag `--expect` sets.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TimeWarning {
-    /// The subject of the warning: `cluster time`, `clocks`, `authority` or `servers`.
+    /// What the warning is about: `cluster time`, `clocks`, `authority` (the certificate authority)
+    /// or `servers` (their number).
     pub subject: String,
     /// The problem in words.
     pub sentence: String,
@@ -98,17 +107,18 @@ pub struct TimeWarning {
     pub next_step: NextStep,
 }
 
-/// The result of setting cluster time.
+/// The response to a request to set cluster time. Cluster time is the common clock by which
+/// schedules, deadlines and tokens are measured.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SetTimeReply {
     /// Cluster time now.
     pub cluster_time: Time,
-    /// The milliseconds by which cluster time was moved; negative: back. 0: it was close to the
-    /// clocks.
+    /// The milliseconds by which cluster time was moved forward; negative if it was moved back. It
+    /// is 0 if cluster time was already close to the servers' clocks.
     pub moved_ms: i64,
 }
 
-/// A request to transfer leadership to another server.
+/// A request to make another server the cluster's Raft leader.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TransferRequest {
@@ -117,57 +127,64 @@ pub struct TransferRequest {
     pub to: Option<String>,
 }
 
-/// The result of a leadership transfer.
+/// The response to a request to make another server the cluster's Raft leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TransferReply {
     /// The new leader.
     pub leader: String,
 }
 
-/// The checksum of a server's state.
+/// A response with the checksum of the cluster's state as one server stores it. Comparing checksums
+/// shows whether the servers have the same state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ChecksumReply {
     /// The server that responded.
     pub server: String,
-    /// The index of the last applied log entry.
+    /// The index of the last Raft log entry that the server has applied to its state.
     pub applied_index: u64,
-    /// The checksum of the whole state, as 16 hexadecimal digits: equal on all servers at this
-    /// index.
+    /// The checksum of the whole state, as 16 hexadecimal digits. Servers that have applied their
+    /// Raft log up to the same entry must have the same checksum.
     pub checksum: String,
-    /// The log format that the cluster uses.
+    /// The version of the storage format that the cluster uses for its state. It is the newest
+    /// format that all servers support. Release 0.5 supports format 5.
     #[serde(default)]
     pub format: u32,
 }
 
-/// The result of restoring a snapshot.
+/// The response to a request to restore the cluster's state from a snapshot file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RestoreReply {
     /// The size of the snapshot in bytes.
     pub bytes: u64,
-    /// The index of the log entry that restored the snapshot.
+    /// The index of the Raft log entry that restored the snapshot.
     pub index: u64,
-    /// The secrets that no key of this cluster opens.
+    /// The restored secrets that none of this cluster's keys can decrypt.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost_secrets: Vec<String>,
-    /// The pushed images that no server is known to have, as `PROJECT/NAME (DIGEST)`. Snapshots
-    /// have none.
+    /// The container images that have to be pushed to the cluster again, as `PROJECT/NAME
+    /// (DIGEST)`. No server is known to have these images, and a snapshot does not contain images.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub images_to_push: Vec<String>,
-    /// The number of ZooKeeper sessions that the restore has ended; absent if the znodes are
-    /// unchanged.
+    /// The number of sessions of ZooKeeper clients that the restore has ended. orch serves such
+    /// clients in place of ZooKeeper. Absent if the restore has changed no ZooKeeper data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zk_sessions_ended: Option<u64>,
-    /// The number of sessions that continue, because the znodes are unchanged.
+    /// The number of sessions of ZooKeeper clients that continue, because the restore has changed
+    /// no ZooKeeper data. orch serves such clients in place of ZooKeeper.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zk_sessions_kept: Option<u64>,
-    /// The number of ended sessions that block new ephemeral znodes beside their own, until their
-    /// clients know that they have ended.
+    /// The number of ZooKeeper sessions that the restore has ended, but whose clients may not know
+    /// that yet. Such a session may have owned ephemeral znodes, which are temporary entries in
+    /// ZooKeeper's tree, used for locks. Until the session's client reconnects or times out, no new
+    /// ephemeral znode can be created under the parents of those entries.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zk_sessions_revoked: Option<u64>,
-    /// Warnings about topics that the restore has left as they are, although the snapshot differs.
+    /// Warnings about topics (message queues). Each of these topics differs from its state in the
+    /// snapshot, but the restore has left the topic unchanged.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
-    /// What is paused after the restore.
+    /// The work that is paused after the restore, such as notifications and backups. Such work is
+    /// paused because it affects systems outside the cluster.
     #[serde(default, skip_serializing_if = "RestorePauseStatus::is_empty")]
     pub paused: RestorePauseStatus,
 }
@@ -175,7 +192,7 @@ pub struct RestoreReply {
 /// Ends the line of `orch version` if the program can't be a server.
 pub const CLIENT_ONLY: &str = "(command line only)";
 
-/// The program of a server.
+/// A response that describes the orch executable that a server is running.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ProgramReply {
     /// The server that responded.
@@ -184,7 +201,8 @@ pub struct ProgramReply {
     pub version: String,
     /// The SHA-256 of the program that the server runs.
     pub sha256: String,
-    /// The architecture of that program, such as `x86_64` or `aarch64`. Releases up to 0.4.0 send none.
+    /// The CPU architecture of the executable, such as `x86_64` or `aarch64`. Absent if the server
+    /// runs release 0.4.0 or earlier.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub architecture: Option<String>,
     /// An identifier that changes with every start of the server.
@@ -193,19 +211,21 @@ pub struct ProgramReply {
     pub ready: bool,
 }
 
-/// A program that a server has received and tried.
+/// The response to the upload of a new orch executable to a server, for an upgrade. The server has
+/// checked that the executable runs on its host, but has not restarted with it yet.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ProgramReceived {
-    /// The version that the program prints.
+    /// The version that the uploaded executable prints for `orch version`.
     pub version: String,
-    /// The program's SHA-256.
+    /// The SHA-256 of the uploaded executable.
     pub sha256: String,
 }
 
-/// A request to restart a server with the program that it has received.
+/// A request to upgrade a server. The server restarts with the orch executable that was uploaded
+/// earlier.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StartProgram {
-    /// The SHA-256 of the received program.
+    /// The SHA-256 of the uploaded executable.
     pub sha256: String,
 }

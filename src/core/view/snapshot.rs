@@ -5,16 +5,16 @@ use serde::{Deserialize, Serialize};
 use super::restore_pause::RestorePauseStatus;
 use super::time::Time;
 
-/// Summary of a saved snapshot.
+/// A summary of the contents of a snapshot. A snapshot is a file with the cluster's state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotSummary {
     /// Id of the original cluster, as 16 hexadecimal digits.
     pub cluster_id: String,
-    /// Index of the last log entry.
+    /// The index of the last Raft log entry that the snapshot includes.
     pub index: u64,
-    /// The time when the last log entry was applied.
+    /// The time of the last change of the cluster's state that the snapshot includes.
     pub at: Time,
-    /// The project, if the snapshot has nothing else.
+    /// The project, if this is a snapshot of one project instead of the whole cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
     /// Number of jobs.
@@ -39,40 +39,46 @@ pub struct SnapshotSummary {
     pub checksum: String,
 }
 
-/// The ZooKeeper data in a snapshot.
+/// A summary of the ZooKeeper data in a snapshot. A snapshot is a file with the cluster's state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedZkSummary {
-    /// Number of znodes; none while a migration had no complete copy.
+    /// The number of znodes; null if the snapshot was saved while a migration from ZooKeeper had
+    /// not yet copied the whole tree.
     pub znodes: Option<u64>,
-    /// The digest of the znodes, as `orch zk stat` shows it.
+    /// ZooKeeper's checksum of all znodes, as `orch zk stat` shows it.
     pub digest: Option<String>,
-    /// The migration that kept the ZooKeeper endpoint closed, if one did.
+    /// The migration from ZooKeeper that was keeping ZooKeeper clients from connecting to orch when
+    /// the snapshot was saved. Null if there was no such migration.
     pub migration: Option<SavedMigration>,
 }
 
-/// A migration in a snapshot.
+/// A migration from a ZooKeeper ensemble to orch, as recorded in a snapshot. A snapshot is a file
+/// with the cluster's state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedMigration {
     pub name: String,
     /// The migration's phase, in words.
     pub phase: String,
-    /// The migration's ensemble.
+    /// The ZooKeeper ensemble from which the migration copies.
     pub source: String,
 }
 
-/// What a restore would do, apart from ZooKeeper's tree.
+/// The result of a dry run of restoring the cluster's state from a snapshot file. It says what the
+/// restore would do. Changes of ZooKeeper data are not covered.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, utoipa::ToSchema)]
 pub struct RestorePlan {
     /// Warnings about what the restore would lose or repeat, as sentences.
     pub warnings: Vec<String>,
-    /// The number of topics that stay as they are now.
+    /// The number of existing topics (message queues) that the restore would leave unchanged.
     pub topics_kept: u64,
-    /// What is paused after the restore.
+    /// The work that would be paused after the restore, such as notifications and backups. Such
+    /// work is paused because it affects systems outside the cluster.
     #[serde(default, skip_serializing_if = "RestorePauseStatus::is_empty")]
     pub paused: RestorePauseStatus,
 }
 
-/// A snapshot whose checksum is right.
+/// The result of verifying a snapshot whose checksum is right. A snapshot is a file with the
+/// cluster's state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(untagged)]
 pub enum VerifiedSnapshot {

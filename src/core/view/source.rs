@@ -9,100 +9,131 @@ use super::time::Time;
 use crate::model::source::{ItemKey, SourceCommit, SyncProblem, SyncState};
 use crate::open_enum::open_enum;
 
-/// The settings of a source. What is left out gets its default.
+/// The settings of a source, in a request or a response. A source is a Git repository whose job
+/// files orch applies to a project (GitOps). Applying a commit is called a sync. An omitted setting
+/// gets its default.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PutSource {
     /// The URL of the repository: HTTPS, HTTP or SSH, without a password.
     pub git: String,
-    /// The Git reference: a branch, a tag or a full name [default: HEAD, or that of `after`].
+    /// The Git reference to follow: a branch, a tag or a full ref name. The default is HEAD.
+    /// However, the setting `after` can name another source that must deploy each commit first. The
+    /// default is then the reference of that other source.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub r#ref: Option<String>,
-    /// The directory with the files [default: the whole repository].
+    /// The directory in the repository that has the files to apply [default: the whole repository].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
-    /// The interval of polls [default: 1m].
+    /// How often orch checks the repository for new commits [default: 1m].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub every: Option<String>,
-    /// Whether to stop jobs, and remove other things, that are no longer in the repository.
+    /// Whether a sync cleans up objects that the repository no longer defines. If true, such jobs
+    /// are stopped, and such variables, policies and alert rules are removed.
     #[serde(default)]
     pub prune: bool,
     /// Whether to sync only on request.
     #[serde(default)]
     pub manual: bool,
-    /// The name of the secret with the credentials.
+    /// The name of the secret with the credentials for the Git repository.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub credentials: Option<String>,
     /// The CA certificates of the Git server, in PEM.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca: Option<String>,
-    /// The text of an SSH allowed signers file; other commits are refused.
+    /// The text of an SSH allowed signers file. If set, a commit is refused unless it is signed by
+    /// one of the keys in that text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signed_by: Option<String>,
-    /// Another source, as `NAME` or `PROJECT/NAME`; only commits that it has run healthy are taken.
+    /// Another source, such as that of a staging project, as `NAME` or `PROJECT/NAME`. If set, this
+    /// source applies a commit only after the other source has deployed that commit, and the result
+    /// was healthy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
-    /// How long a commit must have been healthy in the source `after` [default: 0s].
+    /// The setting `after` can name another source that must deploy each commit first, for example
+    /// to a staging project. This is how long the commit must have been healthy in that other
+    /// source before this source applies the commit [default: 0s].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub soak: Option<String>,
-    /// The name of the secret with the URL that results are posted to.
+    /// The name of a secret that contains a URL. The result of each sync is posted to that URL as
+    /// JSON.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub notify: Option<String>,
-    /// Whether to allow a server's loopback interface; implied if `git` names it.
+    /// Whether the source may connect to loopback addresses of an orch server's host. This is
+    /// implied if the repository's URL has such an address.
     #[serde(default)]
     pub local: bool,
-    /// How long a sync waits for the batch jobs and runs that it would stop [default: 1h].
+    /// How long a sync waits for running work to end. A sync waits before it replaces or removes a
+    /// running batch job, and before it removes a workflow with active runs. After this time, the
+    /// sync stops the batch job or cancels the runs [default: 1h].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grace: Option<String>,
-    /// Whether the names of each Compose application's jobs, volumes and networks begin with the
-    /// application's name.
+    /// Whether each directory with a Compose file is a separate application. The application's name
+    /// then prefixes the names of its jobs, volumes and networks. Otherwise all Compose files form
+    /// one application.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub separate: bool,
-    /// The settings of previews, which give each matching branch a project of its own.
+    /// The settings of previews. A preview is a deployment of one branch in a separate, temporary
+    /// project. A name pattern selects the branches that get a preview.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previews: Option<PreviewSettings>,
 }
 
-/// A request for a sync.
+/// A request to sync a source now. A source is a Git repository whose job files orch applies to a
+/// project (GitOps). Applying a commit is called a sync.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SyncSource {
-    /// The prefix that the ID of the commit to apply must have.
+    /// The expected commit, as a full or abbreviated ID. If given, the sync applies a commit only
+    /// if the commit's ID begins with this text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<String>,
-    /// Whether to prune, however much would be removed.
+    /// Whether to clean up objects that the repository no longer defines. Jobs are stopped, and
+    /// other objects are removed. Removing over a third of the source's jobs or objects needs a
+    /// confirmation. Setting this field gives that confirmation too.
     #[serde(default)]
     pub prune: bool,
-    /// Whether a source with `separate` may give jobs empty volumes in place of those with data.
+    /// Whether to apply the commit even if jobs then get new, empty volumes in place of volumes
+    /// with data, as after renaming a directory. This confirmation is needed only if the source
+    /// treats each directory with a Compose file as a separate application (the setting
+    /// `separate`).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accept_empty: bool,
 }
 
-/// A request to suspend a source.
+/// A request to suspend a source. A source is a Git repository whose job files orch applies to a
+/// project (GitOps). A suspended source applies no commits, and does not undo manual changes.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SuspendSource {
-    /// The suspension's duration [default: until it is resumed].
+    /// The suspension's duration [default: until the source is resumed].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub r#for: Option<String>,
 }
 
-/// A request to roll a source back.
+/// A request to return a source to a commit that it applied earlier. A source is a Git repository
+/// whose job files orch applies to a project (GitOps).
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RollbackSource {
-    /// The start of the ID of an applied commit [default: the previous healthy release].
+    /// The commit to return to, as a full or abbreviated ID. The source must have applied this
+    /// commit before [default: the last earlier commit that was healthy].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<String>,
-    /// Whether to prune what that commit does not have, however much would be removed.
+    /// Whether to clean up objects that the earlier commit does not define. Jobs are stopped, and
+    /// other objects are removed. Removing over a third of the source's jobs or objects needs a
+    /// confirmation. Setting this field gives that confirmation too.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub prune: bool,
-    /// Whether a source with `separate` may give jobs empty volumes in place of those with data.
+    /// Whether to apply the commit even if jobs then get new, empty volumes in place of volumes
+    /// with data, as after renaming a directory. This confirmation is needed only if the source
+    /// treats each directory with a Compose file as a separate application (the setting
+    /// `separate`).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accept_empty: bool,
 }
 
-/// A commit.
+/// A commit of a Git repository from which orch deploys jobs, in a response.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct CommitRow {
     /// The commit's full ID.
@@ -111,12 +142,14 @@ pub struct CommitRow {
     pub author: String,
     /// The first line of the commit's message.
     pub subject: String,
-    /// The principal whose signature was verified.
+    /// The name of the commit's signer, as it appears in the configured list of allowed SSH
+    /// signers. Present only if orch has verified the commit's signature.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signer: Option<String>,
 }
 
-/// A source in a list.
+/// A source, in a response that lists sources. A source is a Git repository whose job files orch
+/// applies to a project (GitOps). Applying a commit is called a sync.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SourceRow {
     /// The owning project.
@@ -127,13 +160,15 @@ pub struct SourceRow {
     pub git: String,
     /// The branch or tag.
     pub r#ref: String,
-    /// The directory; empty for the whole repository.
+    /// The directory in the repository that has the files to apply; empty for the whole repository.
     pub path: String,
     /// The source's state.
     pub state: SourceRowState,
-    /// The reason for the state, and what to do.
+    /// The reason for the source's current state, and what to do about it.
     pub message: String,
-    /// Whether `target` is applied and its work has succeeded, without drift, reverts or blocked pruning.
+    /// Whether the cluster matches the commit that the source should deploy. If so, the commit is
+    /// applied, and its batch jobs and workflow runs have succeeded. Also, nothing was changed by
+    /// hand or reverted, and no removal waits for a confirmation.
     pub in_sync: bool,
     /// The health of the source's jobs and runs: `healthy`, `progressing` or `degraded`; `unknown`
     /// before the first sync.
@@ -141,7 +176,7 @@ pub struct SourceRow {
     /// The last commit that was applied completely.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<CommitRow>,
-    /// The ID of the commit that the source should run.
+    /// The ID of the commit that the source should deploy. That commit may not be applied yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<String>,
     /// The number of the source's jobs.
@@ -149,24 +184,33 @@ pub struct SourceRow {
     /// The time of the source's last sync.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub synced_at: Option<Time>,
-    /// The number of the last sync; 0 without one.
+    /// The sequence number of the source's last sync; 0 if there has been no sync.
     pub last_sync: u64,
     /// Whether a requested sync or rollback has yet to end.
     pub requested: bool,
-    /// Why the last request has ended without a sync.
+    /// Why the last request for a sync or rollback was not carried out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub declined: Option<String>,
-    /// Whether batch jobs or runs of `commit` are under way, other than at a gate.
+    /// Whether batch jobs or workflow runs of the last applied commit are in progress. A workflow
+    /// run that only waits at a step such as an approval does not count.
     #[serde(default)]
     pub working: bool,
-    /// Why a batch job or the pipeline of `commit` has failed.
+    /// The reason for the failure of a batch job or workflow run. Only batch jobs and workflow runs
+    /// of the last applied commit count.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub work_error: Option<String>,
 }
 
 open_enum! {
-    /// The state of a source or a preview. Only a preview without a source is `waiting`, `refused`
-    /// or `ended`.
+    /// The state of a source or of a preview, in a response. A source is a Git repository from
+    /// which orch deploys. A preview is a temporary deployment of one branch. `out_of_sync`: the
+    /// source waits for a request to deploy, or waits until another source has deployed a commit
+    /// first. `drifted`: something was changed by hand. `reverted`: a job's deployment was undone.
+    /// `held`: the source stays at an older commit after a rollback. `blocked`: a confirmation is
+    /// needed to remove objects that the repository no longer defines. `unreachable`: the Git
+    /// server fails, or lacks the ref. Three states are for a branch that has no preview at
+    /// present. `waiting`: the preview is yet to be created. `refused`: the preview could not be
+    /// created. `ended`: the preview has expired or was deleted.
     SourceRowState {
         Pending = "pending",
         Syncing = "syncing",
@@ -186,52 +230,64 @@ open_enum! {
     }
 }
 
-/// A source with what it owns, and its history.
+/// A response that describes a source, with the objects that it manages and its history. A source
+/// is a Git repository whose job files orch applies to a project (GitOps). Applying a commit is
+/// called a sync.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SourceStatus {
-    /// The source's row in the list of sources.
+    /// A summary of the source: its name, repository, state and last applied commit.
     #[serde(flatten)]
     pub row: SourceRow,
     /// The source's settings.
     pub settings: PutSource,
-    /// The caller that has last put the source, and whose permissions it can't exceed.
+    /// The caller that last wrote the source's settings. The source never has more permissions than
+    /// this caller had.
     pub put_by: String,
-    /// A warning about the access that `put_by` has lost since it put the source, if the source is
-    /// not suspended for that.
+    /// A warning that the caller who last wrote the source's settings (`put_by`) has lost access
+    /// since then. Absent if the source was suspended because of that loss.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub put_by_warning: Option<String>,
-    /// The roles that are bound to the source.
+    /// The access roles that the source has, such as `developer`. These roles decide what the
+    /// source may deploy.
     pub roles: Vec<String>,
-    /// Whether the source has a secret for webhooks.
+    /// Whether a webhook secret is set up for the source. With a webhook, the Git server tells orch
+    /// about a push, so that orch need not wait for its next poll.
     pub hook: bool,
-    /// Whether the source is suspended.
+    /// Whether the source is suspended, so that it applies no commits.
     pub suspended: bool,
-    /// The end of the suspension, if it has one.
+    /// The time when the source resumes by itself, if it is suspended for a limited time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub suspended_until: Option<Time>,
-    /// The time since which `commit` is healthy.
+    /// The time since which the last applied commit has been healthy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub healthy_since: Option<Time>,
-    /// Why the last result was not delivered.
+    /// A source can post the result of each sync to a URL (the setting `notify`). This is the
+    /// reason why the last result could not be posted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub notify_error: Option<String>,
-    /// The reasons why `target` is refused.
+    /// The reasons why the commit that the source should deploy can't be applied, such as errors in
+    /// its files.
     pub problems: Vec<SourceProblem>,
-    /// The items that the source owns.
+    /// The jobs, variables, policies and alert rules that the source manages.
     pub items: Vec<SourceItemRow>,
     /// The source's syncs, newest first.
     pub history: Vec<SyncRow>,
-    /// The branches that match the source's pattern of previews.
+    /// The source's previews. A preview deploys one branch into a temporary project of its own.
+    /// Each branch that matches the source's pattern for previews is listed.
     pub previews: Vec<PreviewRow>,
-    /// The reason why `previews` is outdated or incomplete.
+    /// A preview is a temporary deployment of one branch. The source makes previews of the branches
+    /// whose names match a pattern. This is the reason why orch's list of the matching branches is
+    /// outdated or incomplete.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previews_error: Option<String>,
-    /// The source whose preview this one is, as `PROJECT/NAME`.
+    /// The source that created this one, as `PROJECT/NAME`. Present only if this source was created
+    /// for a preview. A preview is a deployment of one branch in a separate, temporary project.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub preview_of: Option<String>,
 }
 
-/// Something that a source owns.
+/// An object that a source manages, in a response: a job, a variable, a policy or a set of alert
+/// rules. A source is a Git repository whose job files orch applies to a project (GitOps).
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SourceItemRow {
     /// The kind of the item.
@@ -243,16 +299,17 @@ pub struct SourceItemRow {
     /// The health of a job: `healthy`, `progressing` or `degraded`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health: Option<String>,
-    /// The caller that has changed the item by hand.
+    /// The caller that has changed the object by hand, instead of through the repository.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changed_by: Option<String>,
-    /// The time of the change by hand.
+    /// The time when the object was changed by hand, instead of through the repository.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changed_at: Option<Time>,
 }
 
 open_enum! {
-    /// The kind of an item that a source declares.
+    /// The kind of an object that a source defines. A source is a Git repository whose job files
+    /// orch applies to a project (GitOps). `rules` are alert rules.
     SourceItemKind {
         Job = "job",
         Variable = "variable",
@@ -273,21 +330,25 @@ impl From<&ItemKey> for SourceItemKind {
 }
 
 open_enum! {
-    /// Whether an item of a source is as its repository declares it.
+    /// The state of an object, such as a job, that orch deploys from a Git repository. `synced`:
+    /// the object matches its definition in the repository. `drifted`: the object was changed by
+    /// hand. `reverted`: the job's deployment was undone. `orphaned`: the object is no longer in
+    /// the repository.
     SourceItemState {
         Synced = "synced",
-        /// It was changed outside of the source.
+        /// The object was changed by hand, instead of through the repository.
         Drifted = "drifted",
         Reverted = "reverted",
-        /// It is no longer in the repository.
+        /// The repository no longer defines the object, but the object is still in the cluster.
         Orphaned = "orphaned",
     }
 }
 
-/// Why a commit is refused.
+/// A reason why orch can't deploy a commit of a Git repository, in a response. An example is an
+/// error in a job file.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SourceProblem {
-    /// The path in the repository; empty if it concerns no file.
+    /// The path of the affected file in the repository; empty if the problem concerns no file.
     pub file: String,
     /// The line, from 1; 0 if unknown.
     pub line: u32,
@@ -295,29 +356,33 @@ pub struct SourceProblem {
     pub column: u32,
     /// The problem in words.
     pub message: String,
-    /// The position and the message as one line.
+    /// The problem as one line of text: the position in the file, followed by the explanation.
     pub text: String,
 }
 
-/// One attempt to apply a commit.
+/// One sync of a source, in a response. A source is a Git repository whose job files orch applies
+/// to a project (GitOps). A sync is one attempt to apply a commit.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SyncRow {
     /// The sync's number, from 1.
     pub number: u64,
     /// The commit.
     pub commit: CommitRow,
-    /// The cause of the sync: `commit`, `drift`, `request` or `rollback`.
+    /// The cause of the sync: `commit` (a new commit), `drift` (a change by hand that is undone),
+    /// `request` or `rollback`.
     pub cause: String,
     /// The caller that has asked for the sync.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
-    /// The sync's state; `blocked`: applied without pruning.
+    /// The sync's state. `blocked` means that the commit is applied, but a confirmation is needed
+    /// to remove objects that the repository no longer defines.
     pub state: SyncRowState,
     /// The time of the last change of the sync's state.
     pub at: Time,
-    /// The number of planned changes.
+    /// The number of changes that the sync has planned to make in the cluster.
     pub changed: u32,
-    /// The first planned changes, for example `update job web`.
+    /// The first few of the changes that the sync has planned to make in the cluster, for example
+    /// `update job web`.
     pub changes: Vec<String>,
     /// The reasons why the sync has failed.
     pub problems: Vec<SourceProblem>,
@@ -326,11 +391,14 @@ pub struct SyncRow {
 }
 
 open_enum! {
-    /// The state of one sync of a source.
+    /// The state of a sync, in a response. A sync is one attempt to deploy a commit of a Git
+    /// repository. `blocked` means that the commit is applied, but a confirmation is needed to
+    /// remove objects that the repository no longer defines.
     SyncRowState {
         Running = "running",
         Applied = "applied",
-        /// It is applied without pruning.
+        /// The commit is applied, but a confirmation is needed to remove objects that the
+        /// repository no longer defines.
         Blocked = "blocked",
         Failed = "failed",
         Superseded = "superseded",
@@ -349,14 +417,16 @@ impl From<SyncState> for SyncRowState {
     }
 }
 
-/// What a requested sync would change.
+/// A response that shows what a sync of a source would change now. A source is a Git repository
+/// whose job files orch applies to a project (GitOps). Applying a commit is called a sync.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SourceDiff {
     /// The commit that the sync would apply.
     pub commit: CommitRow,
-    /// The changes, in their order.
+    /// The changes that the sync would make, in order.
     pub items: Vec<SourceDiffRow>,
-    /// Whether pruning needs a confirmation.
+    /// Whether the sync would remove so many objects from the cluster that it needs a confirmation.
+    /// To confirm, send a sync request with `prune`.
     pub blocked: bool,
     /// The reasons why the commit would be refused.
     pub problems: Vec<SourceProblem>,
@@ -364,26 +434,30 @@ pub struct SourceDiff {
     pub warnings: Vec<String>,
 }
 
-/// One change of a sync.
+/// A change that a sync would make to one object, such as a job, in a response. A sync applies a
+/// commit of a Git repository to a project.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SourceDiffRow {
     /// The kind of the item.
     pub kind: SourceItemKind,
     /// The item's name.
     pub name: String,
-    /// The action on the item: `create`, `update`, `start`, `adopt` (it exists as defined),
-    /// `prune`, or `orphan` (it is no longer in the repository, and stays).
+    /// What the sync does with the object: `create`, `update`, `start`, `adopt`, `prune` or
+    /// `orphan`. `adopt`: the object already exists as defined, and is managed from the repository
+    /// from now on. `prune`: the object has left the repository, and is stopped or removed.
+    /// `orphan`: the object has left the repository, but stays in the cluster.
     pub action: String,
     /// The file that defines the item; empty if none does.
     pub file: String,
-    /// The caller whose change by hand the sync undoes.
+    /// The caller that has changed the object by hand, if the sync would undo that change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changed_by: Option<String>,
-    /// The changed fields, if the caller may read this kind.
+    /// The fields that would change; only if the caller may read objects of this kind.
     pub changes: Vec<FieldChange>,
 }
 
-/// The source that owns a job.
+/// The source that manages a job, in a response about the job. A source is a Git repository whose
+/// job files orch applies to a project (GitOps).
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JobSource {
     /// The source's name in the job's project.
@@ -391,9 +465,11 @@ pub struct JobSource {
     /// The commit that has last changed the job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<CommitRow>,
-    /// Whether the source undoes a change by hand now.
+    /// Whether the source would currently undo a manual change of the job, by applying the
+    /// repository's definition again.
     pub undoes_changes: bool,
-    /// A warning about what happens to a change by hand.
+    /// A warning about what happens if the job is changed by hand, instead of through the
+    /// repository.
     pub warning: String,
 }
 

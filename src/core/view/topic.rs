@@ -7,46 +7,57 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::time::Time;
 
-/// A topic. A project with a grant sees only its own grant and subscriptions.
+/// A response that describes a topic. A topic is a message queue. A topic belongs to one project,
+/// which can grant access to other projects. Each of those other projects sees only its own rights
+/// and subscriptions in this response. A subscription is a named reader of the topic, through which
+/// consumers get and acknowledge messages.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct TopicRow {
     /// The owning project.
     pub project: String,
     /// The topic's name in its project.
     pub name: String,
-    /// The patterns of the topic's subjects.
+    /// Each message is published to an address, called its subject, as in NATS. The topic stores
+    /// the messages whose subject matches one of these patterns, for example `orders.>`.
     pub subjects: Vec<String>,
     /// The number of stored messages.
     pub messages: u64,
-    /// The bytes that the stored messages count for `size`.
+    /// The size of the stored messages in bytes, as counted against the topic's size limit.
     pub bytes: u64,
-    /// The maximum of `bytes`.
+    /// The configured limit for the size of the stored messages, in bytes.
     pub size: u64,
-    /// The effective limit, if the topic would refuse messages before it reaches `size`. Only for
-    /// the owner.
+    /// The size at which the topic starts to refuse messages. Present only if a quota or a
+    /// cluster-wide limit is stricter than the topic's own size limit. Shown only to the project
+    /// that owns the topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<TopicBound>,
     /// The age at which messages expire; none: never.
     pub keep: Option<String>,
     /// The behaviour of a full topic: `reject` or `drop-oldest`.
     pub on_full: String,
-    /// The retention policy: `limits`, `work-queue` or `interest`.
+    /// When messages are removed. `limits`: a message is removed only because of the topic's age or
+    /// size limit. `work-queue`: a message is also removed once all subscriptions have acknowledged
+    /// it. `interest`: like `work-queue`, but a message is not even stored if it matches no
+    /// subscription.
     pub retention: String,
-    /// The last sequence number that was assigned.
+    /// The sequence number that the topic gave to its most recently stored message.
     pub last_seq: u64,
-    /// Messages that expired or were dropped before a subscription had acknowledged them.
+    /// The number of messages that expired or were dropped before a subscription had acknowledged
+    /// them.
     pub dropped: u64,
-    /// Messages that were refused, or whose outcome is unknown.
+    /// The number of attempts to publish a message that were refused, or whose outcome is unknown.
     #[serde(default)]
     pub refused: u64,
-    /// The time, publisher and reason of the last refusal.
+    /// A description of the last refused attempt to publish a message: its time, publisher and
+    /// reason.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_refusal: Option<String>,
-    /// The number of messages that were not stored, as no subscription took them; only with the
-    /// retention `interest`.
+    /// The number of messages that were not stored because they matched no subscription; only for a
+    /// topic that is set to discard such messages (the retention policy `interest`).
     #[serde(default)]
     pub skipped: u64,
-    /// The rights of other projects.
+    /// The rights that other projects have on the topic, by project: `publish`, `subscribe` or
+    /// both.
     pub grants: BTreeMap<String, Vec<String>>,
     /// The subscriptions, ordered by project and name.
     pub subscriptions: Vec<SubscriptionRow>,
@@ -54,64 +65,83 @@ pub struct TopicRow {
     pub warnings: Vec<String>,
 }
 
-/// The size that a topic can reach as things are now.
+/// The effective size limit of a topic, in a response. A topic is a message queue. This limit
+/// applies if another limit, such as a quota, is lower than the topic's configured size.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct TopicBound {
-    /// The maximum of the topic's `bytes`.
+    /// The size in bytes that the topic's stored messages can reach.
     pub bytes: u64,
-    /// The limit that sets this maximum, in words.
+    /// Which other limit restricts the topic, in words: `the project's quota` or
+    /// `the project's part of the cluster's limit`.
     pub set_by: String,
 }
 
-/// The cluster's limit for messages, in bytes.
+/// A response with the cluster-wide limit for the total size of stored messages, in bytes. The
+/// limit covers all topics, which are orch's message queues.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct MessageLimitRow {
     /// The limit.
     pub size: u64,
     /// The bytes that all projects use.
     pub used: u64,
-    /// The use from which a project gets only its share.
+    /// The threshold, in bytes of stored messages, at which the cluster counts as nearly full.
+    /// While the cluster is nearly full, a project can add messages only if the project uses less
+    /// than its allowance (the field `share`).
     pub nearly_full: u64,
-    /// The share of each project.
+    /// The bytes of messages that each project may store even when the cluster-wide limit is nearly
+    /// reached.
     pub share: u64,
 }
 
-/// A new limit of the cluster for messages.
+/// A request to change the cluster-wide limit for the total size of stored messages. The limit
+/// covers all topics, which are orch's message queues.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct MessageLimitSettings {
-    /// The new limit, for example `2Gi`. A lower one removes no message.
+    /// The new limit, for example `2Gi`. Lowering the limit does not remove stored messages.
     pub size: String,
 }
 
-/// A subscription of a topic.
+/// A response that describes a subscription of a topic. A topic is a message queue. A subscription
+/// is a named reader of the topic, and gets each message at least once. Consumers are the clients
+/// that share the work of processing the subscription's messages. A message that can't be processed
+/// is set aside as a dead letter.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct SubscriptionRow {
-    /// The project that consumes.
+    /// The project that owns the subscription and consumes its messages.
     pub project: String,
     /// The subscription's name in its project.
     pub name: String,
-    /// Patterns of subjects; empty: all.
+    /// Each message is published to an address, called its subject, as in NATS. The subscription
+    /// gets the messages whose subject matches one of these patterns, for example `orders.>`. Empty
+    /// if the subscription gets all messages.
     pub filters: Vec<String>,
     /// The time that a consumer has to acknowledge a delivery.
     pub ack_wait: String,
-    /// Deliveries before a message becomes a dead letter; none: unlimited.
+    /// How many times a message is delivered before it is set aside as a dead letter; null if there
+    /// is no limit.
     pub max_deliver: Option<u32>,
-    /// Messages that are neither acknowledged nor dead.
+    /// The number of messages that are not acknowledged yet. Dead letters are not counted.
     pub backlog: u64,
-    /// The part of the backlog that consumers have.
+    /// The number of messages that were delivered to a consumer, but are not acknowledged yet.
     pub in_flight: u64,
-    /// The part of the backlog that waits for its delay.
+    /// The number of unacknowledged messages whose delivery is postponed, because a publisher or a
+    /// consumer has asked for a delay.
     pub delayed: u64,
     /// Messages acknowledged so far.
     pub acked: u64,
     /// The number of dead letters.
     pub dead: u64,
-    /// How long the oldest message has been due.
+    /// The age in seconds of the oldest message that is ready for delivery, or was delivered and is
+    /// not acknowledged yet; 0 if there is no such message. The age counts from when the message
+    /// was published, or from the end of the delay that its publisher asked for. Messages that are
+    /// currently delayed and dead letters do not count.
     pub oldest_seconds: u64,
 }
 
-/// Settings of a topic. Absent ones have their default, or with `PATCH` stay as they are.
+/// A request to create a topic or change its settings. A topic is a message queue. An omitted
+/// setting gets its default, except in a `PATCH` request, where an omitted setting keeps its
+/// current value.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct TopicSettings {
@@ -121,12 +151,15 @@ pub struct TopicSettings {
     pub size: Option<String>,
     /// The behaviour of a full topic: `reject` or `drop-oldest` [default: reject].
     pub on_full: Option<String>,
-    /// The retention policy: `limits`; `work-queue` removes acknowledged messages, `interest` also
-    /// those that no subscription takes [default: limits].
+    /// When messages are removed. `limits`: a message is removed only because of the topic's age or
+    /// size limit. `work-queue`: a message is also removed once all subscriptions have acknowledged
+    /// it. `interest`: like `work-queue`, but a message is not even stored if it matches no
+    /// subscription [default: limits].
     pub retention: Option<String>,
 }
 
-/// Rights of another project, to add or to revoke.
+/// A request to grant or revoke the rights of another project on a topic. A topic is a message
+/// queue.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TopicGrant {
@@ -136,34 +169,42 @@ pub struct TopicGrant {
     pub can: Vec<String>,
 }
 
-/// Settings of a subscription. Absent ones stay as they are.
+/// A request to create a subscription of a topic or change its settings. A topic is a message
+/// queue. Consumers get the topic's messages through a subscription. An absent setting stays as it
+/// is.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SubscriptionSettings {
-    /// The position at which the subscription starts: `first`, `new` or a sequence number
-    /// [default: first].
+    /// The message of the topic at which the subscription starts: `first` for the oldest, `new` for
+    /// the next one that is published, or a sequence number [default: first].
     pub start: Option<String>,
-    /// Patterns of subjects [default: all].
+    /// Each message is published to an address, called its subject, as in NATS. The subscription
+    /// gets the messages whose subject matches one of these patterns, for example `orders.>`
+    /// [default: all].
     pub filters: Option<Vec<String>>,
     /// The time that a consumer has to acknowledge a delivery [default: 30s].
     pub ack_wait: Option<String>,
-    /// Deliveries before a message becomes a dead letter [default: 5].
+    /// How many times a message is delivered without success before it is set aside as a dead
+    /// letter [default: 5].
     pub max_deliver: Option<u32>,
 }
 
-/// A message to publish.
+/// One message in a request to publish to a topic. A topic is a message queue.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct NewMessage {
     /// The body as text.
     pub body: Option<String>,
-    /// The body as any bytes in Base64, instead of `body`.
+    /// The message's body in Base64, for binary data. Use this instead of the text field `body`.
     pub body_base64: Option<String>,
-    /// One of the topic's subjects [default: its first].
+    /// The message's subject. A subject is the address to which a message is published, as in NATS,
+    /// for example `orders.new`. It must be one of the subjects that the topic is set to store
+    /// [default: the topic's first subject].
     pub subject: Option<String>,
     /// The ordering key: messages with the same key are delivered one at a time, in order.
     pub key: Option<String>,
-    /// The ID for deduplication: a further message with this ID is dropped.
+    /// An ID for deduplication. The message is dropped if another message with the same ID was
+    /// published recently.
     pub id: Option<String>,
     /// The values of each header.
     pub headers: BTreeMap<String, Vec<String>>,
@@ -171,24 +212,28 @@ pub struct NewMessage {
     pub delay: Option<String>,
 }
 
-/// Messages to publish.
+/// A request to publish messages to a topic. A topic is a message queue.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PublishRequest {
-    /// The messages, in order; each is stored or refused by itself.
+    /// The messages, in order; each is stored or refused independently of the others.
     pub messages: Vec<NewMessage>,
 }
 
-/// A message that is on disk on a majority.
+/// The confirmation of one message, in the response to a request to publish to a topic. A topic is
+/// a message queue. The message is now on disk on a majority of the servers.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct PublishRow {
     /// The message's sequence number.
     pub seq: u64,
-    /// Whether the message was dropped for its ID; `seq` is then that of the first one.
+    /// Whether the message was dropped because a recent message had the same deduplication ID. If
+    /// so, this confirmation has the sequence number of that earlier message.
     pub duplicate: bool,
 }
 
-/// A stored message.
+/// A message of a topic, in a response. A topic is a message queue. Handing the message to a
+/// consumer is called a delivery. If no consumer processes the message, the message is set aside,
+/// and is then called a dead letter.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct MessageRow {
     /// The message's sequence number.
@@ -197,12 +242,14 @@ pub struct MessageRow {
     pub at: Time,
     /// The project that published the message.
     pub from: String,
-    /// The message's subject.
+    /// The message's subject. A subject is the address to which a message is published, as in NATS,
+    /// for example `orders.new`.
     pub subject: String,
-    /// The message's key.
+    /// The message's ordering key: messages with the same key are delivered one at a time, in
+    /// order.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
-    /// The message's ID.
+    /// The ID that the publisher gave the message for deduplication.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
     /// The values of each header.
@@ -213,30 +260,35 @@ pub struct MessageRow {
     /// The body in Base64, if it is not UTF-8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub body_base64: Option<String>,
-    /// The receipt of a delivery, which identifies it to `settle`.
+    /// An identifier of this delivery. The consumer sends it back in a `settle` request, to
+    /// acknowledge or reject the message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub receipt: Option<String>,
     /// The number of times that the message was delivered; only for a delivery or dead letter.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deliveries: Option<u32>,
-    /// The cause of a dead letter: `timeout`, `nack` or `term`.
+    /// Why the message became a dead letter: `timeout` (the last delivery was not acknowledged in
+    /// time), `nack` (the consumer rejected the last delivery) or `term` (the consumer asked for no
+    /// further deliveries).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<String>,
-    /// The consumer's text for a dead letter.
+    /// For a dead letter, the explanation that the consumer gave when it rejected the message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }
 
-/// Messages that were read without consuming them.
+/// A response with messages of a topic. A topic is a message queue. Reading messages in this way
+/// does not consume them.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct MessageList {
-    /// The messages, oldest first; empty at the end.
+    /// The messages, oldest first; empty if there are no further messages to read.
     pub items: Vec<MessageRow>,
-    /// The `from` of the next request.
+    /// The sequence number to pass as the parameter `from` in order to read the following messages.
     pub next: u64,
 }
 
-/// A request for deliveries.
+/// A consumer's request for the next messages of a subscription to a topic. A topic is a message
+/// queue. Each message that the consumer gets is called a delivery.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct PullMessages {
@@ -246,44 +298,59 @@ pub struct PullMessages {
     pub wait: Option<String>,
 }
 
-/// A consumer's answer to a delivery.
+/// A consumer's acknowledgement or rejection of one message, in a request. The consumer got the
+/// message from a topic, which is a message queue.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct DeliveryAnswer {
-    /// The receipt of the delivery.
+    /// The identifier of the delivery. The consumer got it with the message, in the field
+    /// `receipt`.
     pub receipt: String,
-    /// The answer: `ack`, `nack`, `extend`, `term` or `release`.
+    /// What to do with the message. `ack`: mark the message as processed. `nack`: processing
+    /// failed, so deliver the message again. `extend`: allow more time for the acknowledgement.
+    /// `term`: set the message aside as unprocessable (a dead letter) now, without further
+    /// deliveries. `release`: give the message back, without counting this delivery as an attempt.
     pub action: String,
-    /// The delay: with `nack` the time until the next delivery, with `extend` the time from now on.
+    /// A duration. If the consumer rejects the message (the action `nack`), this is the time until
+    /// the message is delivered again. If the consumer asks for more time (`extend`), this is how
+    /// long the consumer has from now to acknowledge the message.
     pub delay: Option<String>,
-    /// The text that is kept with the dead letter; only with `nack` and `term`.
+    /// The consumer's reason for rejecting the message. If the message is set aside as
+    /// unprocessable (a dead letter), the reason is stored too. Only for the actions that reject a
+    /// message, `nack` and `term`.
     pub reason: Option<String>,
 }
 
-/// Answers to deliveries.
+/// A consumer's request to acknowledge or reject messages. The consumer got the messages from a
+/// topic, which is a message queue.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SettleRequest {
-    /// The answers, in order; each is applied or refused by itself.
+    /// One acknowledgement or rejection for each message, in order. Each is applied or refused
+    /// independently of the others.
     pub answers: Vec<DeliveryAnswer>,
 }
 
-/// The dead letters to deliver again.
+/// A request to deliver a subscription's dead letters again. A subscription is a named reader of a
+/// topic, and a topic is a message queue. A dead letter is a message that was set aside because no
+/// consumer processed it.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RedriveRequest {
-    /// The sequence number of the only dead letter to deliver again [default: all].
+    /// The sequence number of a dead letter. If given, only that dead letter is delivered again
+    /// [default: all].
     pub seq: Option<u64>,
 }
 
-/// The result of a change to several messages.
+/// The response to a request that changes several messages of a topic. A topic is a message queue.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct MessageCount {
     /// The number of changed messages.
     pub count: u64,
 }
 
-/// A text message from a WebSocket's client, with exactly one operation.
+/// A request that a client sends as a text message over the WebSocket of a topic. A topic is a
+/// message queue. The request has exactly one of the fields `publish`, `pull` and `settle`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct TopicSocketRequest {
@@ -291,47 +358,58 @@ pub struct TopicSocketRequest {
     pub id: u64,
     /// Messages to publish.
     pub publish: Option<PublishRequest>,
-    /// A request for deliveries.
+    /// A request to get the next messages from the client's subscription.
     pub pull: Option<PullMessages>,
-    /// Answers to deliveries.
+    /// Acknowledgements or rejections of messages that were delivered to the client.
     pub settle: Option<SettleRequest>,
 }
 
-/// A request about a subscription.
+/// Parameters that select the subscription in a request about a topic. A topic is a message queue.
+/// Consumers get the topic's messages through a subscription.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct SubscriptionQuery {
-    /// The project that acts [default: the topic's if the token may, or else the token's].
+    /// The project on whose behalf the request is made. The default is the topic's project, if the
+    /// caller's token permits the request in that project. Otherwise the default is the token's own
+    /// project.
     pub project: Option<String>,
-    /// The subscription's name in the project that acts.
+    /// The subscription's name, within the project on whose behalf the request is made.
     pub subscription: Option<String>,
 }
 
-/// A read of a topic's messages.
+/// Parameters of a request to read the messages of a topic without consuming them. A topic is a
+/// message queue.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ReadMessages {
-    /// The project that acts [default: the topic's if the token may, or else the token's].
+    /// The project on whose behalf the request is made. The default is the topic's project, if the
+    /// caller's token permits the request in that project. Otherwise the default is the token's own
+    /// project.
     pub project: Option<String>,
-    /// The first sequence number [default: the oldest].
+    /// The sequence number of the first message to read [default: the oldest].
     pub from: Option<u64>,
-    /// The start as a count of sequence numbers before the end, instead of `from`.
+    /// Reads only the end of the topic: reading starts this many sequence numbers before the end.
+    /// Use this instead of giving the first sequence number in `from`.
     pub last: Option<u64>,
     /// How long to wait for the first message [default: 0s].
     pub wait: Option<String>,
 }
 
-/// A read of a subscription's dead letters.
+/// Parameters of a request to read a subscription's dead letters. A subscription is a named reader
+/// of a topic, and a topic is a message queue. A dead letter is a message that was set aside
+/// because no consumer processed it.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ReadDeadLetters {
-    /// The project that acts [default: the topic's if the token may, or else the token's].
+    /// The project on whose behalf the request is made. The default is the topic's project, if the
+    /// caller's token permits the request in that project. Otherwise the default is the token's own
+    /// project.
     pub project: Option<String>,
-    /// The subscription's name in the project that acts.
+    /// The subscription's name, within the project on whose behalf the request is made.
     pub subscription: Option<String>,
-    /// The first sequence number [default: the oldest].
+    /// The sequence number of the first message to read [default: the oldest].
     pub from: Option<u64>,
 }

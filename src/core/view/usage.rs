@@ -8,7 +8,7 @@ use super::allocation::AllocationState;
 use super::node::{NodeRowState, NodeUsage};
 use super::time::Time;
 
-/// Resource usage, as last measured by agents.
+/// A response with the resource usage of nodes and allocations, as measured by agents.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 pub struct UsageReply {
     /// All nodes, by name.
@@ -17,28 +17,28 @@ pub struct UsageReply {
     pub allocations: Vec<AllocationUse>,
     /// Number of further allocations that are not listed.
     pub more: u64,
-    /// The time of a past usage; absent for the latest.
+    /// The past time that the usage is shown for; absent if the latest usage is shown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<Time>,
-    /// The reasons why data of a past usage is missing.
+    /// If usage was requested for a past time, the reasons why some of the data is missing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub gaps: Vec<String>,
 }
 
-/// The traffic through proxies.
+/// A response with the traffic that proxies, orch's load balancers, have sent to services.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 pub struct ServicesReply {
     /// Ports of services, the busiest first.
     pub services: Vec<ServiceUse>,
-    /// The time of a past traffic; absent for the latest.
+    /// The past time that the traffic is shown for; absent if the latest traffic is shown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<Time>,
-    /// The reasons why data is missing.
+    /// The reasons why some of the traffic data is missing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub gaps: Vec<String>,
 }
 
-/// The traffic of a port of a service.
+/// The traffic that proxies have sent to one port of a service, in a response.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 pub struct ServiceUse {
     /// The service's project.
@@ -51,19 +51,20 @@ pub struct ServiceUse {
     pub requests: f64,
     /// Responses with a status of 500 or above, per second.
     pub errors: f64,
-    /// Retries on another replica, per second.
+    /// The number of times per second that proxies retried on another replica of the service.
     pub retries: f64,
     /// Requests and TCP connections in flight.
     pub active: u64,
-    /// Seconds within which half of the responses began; absent without any.
+    /// The median time until a response began, in seconds; absent if there were no responses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub median: Option<f64>,
-    /// Seconds within which 99 % of the responses began.
+    /// The 99th percentile of the time until a response began, in seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slowest: Option<f64>,
 }
 
-/// Usage over time: one value per interval, oldest first; absent where nothing was measured.
+/// The CPU and memory usage of a node or replica over time, in a response. Each list has one value
+/// per interval, oldest first. A value is null if nothing was measured in its interval.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 pub struct UsageHistory {
     /// The length of an interval in seconds.
@@ -74,7 +75,7 @@ pub struct UsageHistory {
     pub memory: Vec<Option<f64>>,
 }
 
-/// The resource usage of a node.
+/// The resource usage of one node, in a response.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct NodeUse {
     /// The node's name.
@@ -83,7 +84,7 @@ pub struct NodeUse {
     pub state: NodeRowState,
     /// Total resources for jobs.
     pub resources: Resources,
-    /// Reserved resources.
+    /// The resources that the allocations on the node have reserved.
     pub allocated: Resources,
     /// The last measured usage; absent before the first heartbeat.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -91,12 +92,12 @@ pub struct NodeUse {
     /// The time when the node's agent last sent a heartbeat; absent if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_heard: Option<Time>,
-    /// The history of the node's usage; only with `since`.
+    /// The node's usage over time. Present only if the request has the parameter `since`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<UsageHistory>,
 }
 
-/// The resource usage of a replica.
+/// The CPU and memory usage of one replica, in a response.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct AllocationUse {
     /// The owning project.
@@ -105,7 +106,7 @@ pub struct AllocationUse {
     pub job: String,
     /// The replica number.
     pub index: u32,
-    /// The allocation.
+    /// The ID of the replica's allocation, such as `a17`.
     pub id: String,
     /// The replica's node.
     pub node: String,
@@ -125,7 +126,7 @@ pub struct AllocationUse {
     /// Reserved memory in bytes.
     #[serde(default)]
     pub memory_reserved: u64,
-    /// The history of the replica's usage; only with `since`.
+    /// The replica's usage over time. Present only if the request has the parameter `since`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<UsageHistory>,
 }

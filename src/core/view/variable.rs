@@ -7,10 +7,11 @@ use utoipa::ToSchema;
 use super::time::Time;
 use super::value_change::ValueDeployments;
 
-/// A variable in a list, without its value.
+/// A variable without its value, in a response that lists variables. A variable is a configuration
+/// value that the cluster stores under a path.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VariableRow {
-    /// The owning project; empty for the cluster.
+    /// The variable's project; empty if the variable belongs to the whole cluster.
     pub project: String,
     /// The job, if the variable belongs to one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -19,27 +20,32 @@ pub struct VariableRow {
     pub path: String,
     /// The size of the variable's value in bytes.
     pub size: u64,
-    /// The index of the variable's last write, for `?if_index=`.
+    /// The index of the variable's last write. Pass it as `?if_index=` to write only if the
+    /// variable has not changed since.
     pub modified_index: u64,
     /// The time when the variable was last written.
     pub modified_at: Time,
-    /// The number of the variable's revision.
+    /// The number of the variable's current revision. Each write makes a numbered revision.
     #[serde(default)]
     pub revision: u64,
     /// Whether the variable's value is JSON.
     #[serde(default)]
     pub json: bool,
-    /// Whether lower layers can't change the variable.
+    /// Whether the variable is locked. Projects inherit the cluster's variables, and jobs inherit
+    /// their project's variables. They can't override a locked variable.
     #[serde(default)]
     pub locked: bool,
 }
 
-/// The result of writing a variable.
+/// The response to a request to write a variable. A variable is a configuration value that the
+/// cluster stores under a path.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VariableWritten {
-    /// The index of this write, for the next `?if_index=`.
+    /// The index of this write. Pass it as `?if_index=` in the next write, to write only if the
+    /// variable has not changed since.
     pub index: u64,
-    /// A warning if a source owns the variable, and will undo the write.
+    /// A warning if orch deploys the variable from a Git repository, and will therefore undo this
+    /// write.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
     /// The deployments that bring the value to jobs; absent if there are none.
@@ -47,58 +53,68 @@ pub struct VariableWritten {
     pub deployments: ValueDeployments,
 }
 
-/// A revision of a variable.
+/// One revision of a variable, in a response. A variable is a configuration value that the cluster
+/// stores under a path. Each write makes a numbered revision.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Revision {
     /// The revision's number, from 1.
     pub revision: u64,
     /// The time when the revision was written.
     pub at: Time,
-    /// The index of the write that created the revision.
+    /// The index, in the cluster's Raft log, of the write that created the revision.
     pub index: u64,
     /// The value as text; absent if the variable was deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value: Option<String>,
     /// Whether the value is JSON.
     pub json: bool,
-    /// Whether lower layers can't change the variable.
+    /// Whether the variable is locked. Projects inherit the cluster's variables, and jobs inherit
+    /// their project's variables. They can't override a locked variable.
     pub locked: bool,
-    /// After a rollback, the deployments that bring the value to jobs; absent if there are none.
+    /// The deployments that bring the value to jobs. Only in the response to rolling the variable
+    /// back to an earlier value, and absent if there are none.
     #[serde(default, skip_serializing_if = "ValueDeployments::is_empty")]
     pub deployments: ValueDeployments,
 }
 
-/// The value of a key, and where it comes from.
+/// A response that explains the effective value of a configuration key. A key is the path of a
+/// variable, or of a field in a variable's JSON value. Variables are set in three layers: the
+/// cluster, a project and a job. A project inherits from the cluster, and a job from its project.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Explanation {
     /// The key.
     pub path: String,
-    /// The key's value; `null` if a layer has removed it.
+    /// The key's value; `null` if a layer has removed the key.
     #[schema(value_type = Object)]
     pub value: Value,
-    /// The lowest layer that contributes to the value: `cluster`, `project` or `job`.
+    /// The most specific layer that contributes to the value: `cluster`, `project` or `job`.
     pub layer: String,
-    /// The variables that define the key, the cluster's first.
+    /// The variables that define the key. The cluster's variables are listed first.
     pub sources: Vec<Source>,
 }
 
-/// A variable that defines a key.
+/// One variable that defines a configuration key, in a response that explains the key's value. A
+/// key is a path such as `cache/host`. Variables are set in three layers: the cluster, a project
+/// and a job. A project inherits from the cluster, and a job from its project.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Source {
     /// The variable's layer: `cluster`, `project` or `job`.
     pub layer: String,
-    /// The project or the job; empty for the cluster.
+    /// The name of the project or job that the variable belongs to; empty for a variable of the
+    /// cluster.
     pub name: String,
-    /// The variable.
+    /// The variable's path.
     pub path: String,
-    /// The variable's revision.
+    /// The number of the variable's revision. Each write makes a numbered revision.
     pub revision: u64,
     /// The variable's value for the key.
     #[schema(value_type = Object)]
     pub value: Value,
-    /// Whether lower layers can't change the variable.
+    /// Whether the variable is locked. Projects inherit the cluster's variables, and jobs inherit
+    /// their project's variables. They can't override a locked variable.
     pub locked: bool,
-    /// The variable's effect on the value: `used`, `partly used`, `overridden` by a lower layer, or
-    /// `ignored` because of a lock.
+    /// The variable's effect on the key's final value: `used`, `partly used`, `overridden` or
+    /// `ignored`. `overridden`: a more specific layer sets the key. `ignored`: a more general layer
+    /// has locked the key.
     pub effect: String,
 }

@@ -8,10 +8,11 @@ use crate::model::volume_move::InactiveStatus;
 use crate::open_enum::open_enum;
 use crate::time::Time;
 
-/// A volume on one node.
+/// A volume on one node, in a response that lists volumes. An anonymous volume is a volume that has
+/// no name in the job. For example, a `VOLUME` instruction in a container image creates one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VolumeRow {
-    /// The volume's name in the engine.
+    /// The volume's name in the container engine, such as Docker.
     pub name: String,
     /// The volume's project.
     pub project: String,
@@ -19,43 +20,52 @@ pub struct VolumeRow {
     pub node: String,
     /// The size of the volume's files in bytes; null if they were not measured.
     pub size: Option<u64>,
-    /// The jobs that have the volume on this node, also stopped ones.
+    /// The jobs that use the volume on this node, including stopped jobs.
     pub used_by: Vec<String>,
-    /// Whether a container mounts the volume, or a job that is not stopped needs it now.
+    /// Whether the volume is in use. True if a container mounts the volume. Also true if a job
+    /// needs the volume now, unless that job is stopped.
     pub in_use: bool,
-    /// Whether a scheduled job or workflow that is not stopped mounts the volume in its runs.
+    /// Whether the runs of a scheduled job or of a workflow mount the volume. Stopped jobs and
+    /// stopped workflows do not count.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub used_by_runs: bool,
-    /// A warning if a job that does not run now would miss the volume after its removal.
+    /// A warning that removing the volume would delete a job's data. That job is not running now,
+    /// but would use the volume later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub removal_warning: Option<String>,
-    /// The number of the replica of an anonymous volume.
+    /// For an anonymous volume, the number of the replica that it belongs to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replica: Option<u32>,
     /// The path of an anonymous volume in the container.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<String>,
-    /// Whether the volume is a directory of the agent, for processes.
+    /// Whether the volume is for tasks that run as processes of the host. Such a volume is a
+    /// directory that the agent manages, not a volume of the container engine.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub process: bool,
-    /// The cluster's record of the volume; absent for anonymous volumes and those with a driver.
+    /// What the cluster has recorded about the volume's data on this node; absent for anonymous
+    /// volumes and for those with a volume driver, which the cluster does not track.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub record: Option<CopyRecord>,
 }
 
-/// The record of a named volume's copy on one node.
+/// What the cluster has recorded about one copy of a named volume, in a response. A copy is the
+/// volume's data on one node. Copies are not replicated or kept in sync.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CopyRecord {
-    /// The copy's state. It is `new` before its first use, and `unreachable` while its node is not
-    /// connected. With `missing`, `replaced` and `node_removed`, its jobs wait for an operator. No
-    /// job gets the copies of a move: `incomplete` before its switch, `outdated` after it,
-    /// `discarded` until it is removed.
+    /// The copy's state. `new`: no task has used the copy yet. `unreachable`: the copy's node is
+    /// not connected. With `missing`, `replaced` and `node_removed`, the data is gone, and the jobs
+    /// that need the data wait for an operator. Three states come from moving the volume to another
+    /// node, and jobs never use a copy in these states: `incomplete` (still being written),
+    /// `outdated` (left on the old node) and `discarded` (about to be removed).
     pub status: VolumeCopyState,
-    /// Whether no job depends on the copy.
+    /// Whether the data is disposable, like a cache. If so, a job may start on another node without
+    /// the data, instead of waiting for this copy's node.
     pub disposable: bool,
     /// Whether the volume has no other copy.
     pub only_copy: bool,
-    /// The replicas that stay with the copy, also of purged jobs, for example `shop/db.0`.
+    /// The replicas that are tied to this copy, and so run on its node, for example `shop/db.0`.
+    /// Replicas of jobs that were deleted (purged) are included.
     pub replicas: Vec<String>,
     /// The replica that last mounted the copy for writing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -69,19 +79,25 @@ pub struct CopyRecord {
     /// A warning with what an operator should know or do.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
-    /// Where the copy came from; absent if it is older than format 5.
+    /// How and when the copy came to its node. Absent if the copy was created before the cluster
+    /// had storage format 5. A cluster has that format once all its servers run release 0.5 or
+    /// later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<CopyOriginRow>,
-    /// Whether the copy is back after its jobs have continued without it, and awaits a choice.
+    /// Whether this copy was lost, and has reappeared after the volume's jobs had continued without
+    /// the lost data. That can happen when a lost host returns. An operator then has to choose
+    /// which copy the jobs use, or remove this one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub returned: bool,
-    /// The last copies that the volume no longer has, newest first. Only the volume's first row in
-    /// a page has them.
+    /// The volume's most recent former copies, newest first. A former copy was moved away or lost.
+    /// If one page of the list of volumes has several copies of this volume, only the first of them
+    /// has this field.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_copies: Vec<FormerCopyRow>,
 }
 
-/// How and when a copy came to its node.
+/// How and when a copy of a volume came to its node, in a response. A copy is the volume's data on
+/// one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CopyOriginRow {
     /// How the copy came to its node.
@@ -95,10 +111,11 @@ pub struct CopyOriginRow {
     pub message: String,
 }
 
-/// What was last known of a copy that its volume no longer has.
+/// What was last known of a former copy of a volume, in a response. A copy is the volume's data on
+/// one node. A former copy has been moved away or lost.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FormerCopyRow {
-    /// The copy's name in the engine.
+    /// The name that the copy had in the container engine.
     pub name: String,
     /// The copy's node, which may have been removed.
     pub node: String,
@@ -109,7 +126,9 @@ pub struct FormerCopyRow {
     /// The size of the copy's files in bytes; absent if they were not measured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub size: Option<u64>,
-    /// Where the copy came from; absent if it is older than format 5.
+    /// How and when the copy came to its node. Absent if the copy was created before the cluster
+    /// had storage format 5. A cluster has that format once all its servers run release 0.5 or
+    /// later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<CopyOriginRow>,
     /// The replica that last mounted the copy for writing.
@@ -123,56 +142,69 @@ pub struct FormerCopyRow {
 }
 
 open_enum! {
-    /// How a copy of a volume came to its node.
+    /// How a copy of a volume came to its node. A copy is the volume's data on one node. The copy
+    /// was `created` empty, `moved` from another node, or restored from a `file` or a `backup`.
+    /// `found`: the node reported the copy, and nothing else is known. `returned`: the copy was
+    /// lost, and a node has reported it again.
     VolumeCopyOrigin {
-        /// It was created empty for a replica.
+        /// The copy was created empty for a replica.
         Created = "created",
-        /// It was moved from another node.
+        /// The copy was moved from another node.
         Moved = "moved",
-        /// It was restored from a file.
+        /// The copy was restored from a file.
         File = "file",
-        /// It was restored from a backup.
+        /// The copy was restored from a backup.
         Backup = "backup",
-        /// Its node has listed it, and nothing else is known.
+        /// The node reported that it has the copy. Nothing else is known about the copy's origin.
         Found = "found",
-        /// It was lost, and a node has listed it again.
+        /// The copy was lost. Later, a node reported that it has the copy.
         Returned = "returned",
     }
 }
 
 open_enum! {
-    /// Why a volume no longer has a copy.
+    /// Why a copy of a volume no longer exists. A copy is the volume's data on one node. `moved`:
+    /// the data went to another node. In the other cases, the copy was lost. `replaced`: another
+    /// copy took the place of the lost one. `reset`: an operator let the volume's jobs start
+    /// without the lost data. `removed`: the lost copy was removed from the cluster's records.
     FormerCopyState {
-        /// Its data was moved to another node.
+        /// The copy's data was moved to another node.
         Moved = "moved",
-        /// It was lost, and another copy has taken its place.
+        /// The copy was lost. Another copy of the volume has taken the place of the lost one.
         Replaced = "replaced",
-        /// It was lost, and was reset.
+        /// The copy was lost. An operator then reset the volume, which lets the volume's jobs start
+        /// without the lost data.
         Reset = "reset",
-        /// It was lost, and its record was removed.
+        /// The copy was lost, and was then removed from the cluster's records.
         Removed = "removed",
     }
 }
 
 open_enum! {
-    /// The state of a copy of a volume.
+    /// The state of a copy of a volume. A copy is the volume's data on one node. `new`: no task has
+    /// used the copy yet. `unreachable`: the copy's node is not connected. `missing`: the node no
+    /// longer has the copy. `replaced`: the node has a different volume of the same name.
+    /// `incomplete`: a move to this node has not transferred all data. `outdated`: the volume has
+    /// moved to another node, and this copy was left behind. `discarded`: the copy is about to be
+    /// removed.
     VolumeCopyState {
-        /// No task has used it yet.
+        /// The copy is new: no task has used the copy yet.
         New = "new",
         Present = "present",
-        /// Its node is not connected.
+        /// The node that has the copy is not connected to the cluster.
         Unreachable = "unreachable",
-        /// Its node no longer has it.
+        /// The node that had the copy no longer has the data.
         Missing = "missing",
-        /// Its node has another volume of the same name.
+        /// The copy is gone. The node now has a different volume of the same name.
         Replaced = "replaced",
-        /// Its node was removed from the cluster.
+        /// The node that had the copy was removed from the cluster.
         NodeRemoved = "node_removed",
-        /// A move has not copied all data to it.
+        /// The copy is the target of a move from another node, and has not received all of the
+        /// data.
         Incomplete = "incomplete",
-        /// A move has switched to another copy.
+        /// The volume has moved to another node, and this copy was left behind on the old node.
         Outdated = "outdated",
-        /// It is about to be removed.
+        /// The copy is about to be removed.
         Discarded = "discarded",
     }
 }
@@ -211,10 +243,11 @@ impl VolumeRow {
     }
 }
 
-/// The copy of a named volume that replicas of a job have.
+/// The copy of a named volume that replicas of a job use, in a response about the job. A copy is
+/// the volume's data on one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct JobVolume {
-    /// The volume's name in the engine.
+    /// The volume's name in the container engine, such as Docker.
     pub name: String,
     /// The volume's node.
     pub node: String,
@@ -223,76 +256,83 @@ pub struct JobVolume {
     /// The time of the copy's last backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_backup_at: Option<Time>,
-    /// The node that keeps the copy from before a move, while the job does not come up after it.
+    /// The volume's previous node, which still has the old copy. Present only if the volume was
+    /// moved from that node, and the job has not become ready since.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moved_from: Option<String>,
-    /// The ID of the operation that is recovering the copy.
+    /// The ID of the background operation that is recovering this copy's missing data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovery: Option<u64>,
 }
 
-/// The outcome of a reset.
+/// The response to a request to reset a volume. If a volume's data is lost, the jobs that use the
+/// volume wait. A reset lets those jobs start without the lost data.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VolumeReset {
-    /// The volume's name in the engine.
+    /// The volume's name in the container engine, such as Docker.
     pub name: String,
-    /// The nodes whose copies were given up.
+    /// The nodes on which the volume's data was lost. The jobs no longer wait for that data.
     pub nodes: Vec<String>,
-    /// A warning if the volume's jobs may get another copy, and not an empty one.
+    /// A warning that the jobs may get other existing data of this volume, instead of an empty
+    /// volume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
 
-/// Parameters for resetting a volume.
+/// Parameters of a request to reset a volume. If a volume's data is lost, the jobs that use the
+/// volume wait. A reset lets those jobs start without the lost data.
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ResetVolume {
     /// The volume's project [default: default].
     pub project: Option<String>,
-    /// The node of the copy [default: each one whose copy is gone].
+    /// The node on which the volume is reset [default: every node on which the volume's data is
+    /// gone].
     pub node: Option<String>,
 }
 
-/// A node whose volumes are missing from a list.
+/// A node that did not answer when volumes were listed. Its volumes are missing from the response.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct UnansweredNode {
     /// The node.
     pub node: String,
     /// The reason why the node did not answer.
     pub reason: String,
-    /// Whether jobs are known to have volumes there that belong in the list.
+    /// Whether this node is known to hold volumes that belong to jobs and match the request's
+    /// filters.
     pub has_data: bool,
 }
 
-/// The volumes of some nodes.
+/// A response with one page of the list of volumes. Each page covers some of the nodes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VolumePage {
-    /// The volumes. A page without any need not be the last.
+    /// The volumes. More pages can follow even if this list is empty.
     pub items: Vec<VolumeRow>,
-    /// The nodes of this page that did not answer.
+    /// The nodes that were asked for their volumes for this page, but did not answer.
     pub unanswered: Vec<UnansweredNode>,
     /// The `?cursor=` of the next page; absent on the last page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_cursor: Option<String>,
 }
 
-/// The outcome of a restore.
+/// The response to a request to restore a volume's files on a node from an uploaded archive.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VolumeRestored {
-    /// The volume's name in the engine.
+    /// The volume's name in the container engine, such as Docker.
     pub name: String,
     /// The volume's project.
     pub project: String,
     /// The volume's node.
     pub node: String,
-    /// Whether the node had the volume before.
+    /// Whether the node already had the volume, so that the restore replaced its contents.
     pub replaced: bool,
-    /// A warning if jobs will continue to use the volume of this name on another node.
+    /// A warning that jobs will not use the restored data. Present if the jobs keep using a volume
+    /// of the same name that is on another node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
 
-/// Parameters for listing volumes.
+/// Parameters of a request for one page of the list of volumes.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -301,7 +341,8 @@ pub struct ListVolumes {
     pub project: Option<String>,
     /// Only the volumes on this node.
     pub node: Option<String>,
-    /// Only the volumes with this name in the engine, in a job file or in a Compose file.
+    /// Only the volumes with this name, which may be the name in the container engine, in a job
+    /// file or in a Compose file.
     pub name: Option<String>,
     /// Whether to measure the sizes of the volumes, which can take seconds.
     pub sizes: bool,
@@ -309,7 +350,7 @@ pub struct ListVolumes {
     pub cursor: Option<String>,
 }
 
-/// Parameters for removing a volume.
+/// Parameters of a request to delete a volume, with its data, from one node.
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct RemoveVolume {
@@ -317,17 +358,20 @@ pub struct RemoveVolume {
     pub project: Option<String>,
     /// The volume's node.
     pub node: String,
-    /// Whether the volume of processes is meant, if containers have one of the same name on the
-    /// node.
+    /// A node can have two volumes of the same name: one for containers, and one for tasks that run
+    /// as host processes. True selects the one for host processes. Needed only if the node has
+    /// both.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub process: bool,
-    /// Whether to answer with 202 as soon as the removal is recorded. Ignored below format 5, and
-    /// for a volume that is gone; servers up to 0.4.0 refuse it with 400.
+    /// Whether to respond with 202 as soon as the removal is recorded, instead of waiting until it
+    /// is done. Ignored if the volume's data is already gone. Also ignored until the cluster has
+    /// storage format 5. A cluster has that format once all its servers run release 0.5 or later.
+    /// Servers up to release 0.4.0 refuse this parameter with 400.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub detach: bool,
 }
 
-/// Parameters for saving a volume.
+/// Parameters of a request to download a volume's files from one node, as an archive.
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct SaveVolume {
@@ -335,8 +379,9 @@ pub struct SaveVolume {
     pub project: Option<String>,
     /// The volume's node.
     pub node: String,
-    /// Whether the volume of processes is meant, if containers have one of the same name on the
-    /// node.
+    /// A node can have two volumes of the same name: one for containers, and one for tasks that run
+    /// as host processes. True selects the one for host processes. Needed only if the node has
+    /// both.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub process: bool,
     /// Whether to save the volume without pausing the tasks that use it.
@@ -344,7 +389,7 @@ pub struct SaveVolume {
     pub live: bool,
 }
 
-/// Parameters for restoring a volume.
+/// Parameters of a request to restore a volume's files on one node from an uploaded archive.
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct RestoreVolume {
@@ -352,11 +397,13 @@ pub struct RestoreVolume {
     pub project: Option<String>,
     /// The volume's node.
     pub node: String,
-    /// Whether the volume of processes is meant, if containers have one of the same name on the
-    /// node.
+    /// A node can have two volumes of the same name: one for containers, and one for tasks that run
+    /// as host processes. True selects the one for host processes. Needed only if the node has
+    /// both.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub process: bool,
-    /// Whether to only check that the volume can be restored on the node; needs no body.
+    /// Whether to only check that the volume can be restored on the node. If true, the request
+    /// needs no archive in its body.
     #[serde(default)]
     pub dry_run: bool,
 }

@@ -3,63 +3,77 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// A request to give the jobs of a volume its copy on a node.
+/// A request to choose the copy of a volume that jobs use. A copy is the volume's data on one node.
+/// There can be several copies, for example after the volume was moved or restored. The jobs then
+/// run on the node of the chosen copy.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct UseVolume {
-    /// The node of the copy.
+    /// The node that has the copy to use.
     pub node: String,
-    /// Whether the volume of processes is meant, if containers have one of the same name on the
-    /// node.
+    /// A node can have two volumes of the same name: one for containers, and one for tasks that run
+    /// as host processes. True selects the one for host processes. Needed only if the node has
+    /// both.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub process: bool,
-    /// Whether the jobs may start without the anonymous volumes, host directories and volumes with
-    /// a driver that they have on another node.
+    /// Whether the jobs may start on the chosen node even if some of their other data stays behind
+    /// on another node. This concerns data in anonymous (unnamed) volumes, in host directories, and
+    /// in volumes with a volume driver.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_empty: bool,
-    /// What to keep, if the node has both an outdated copy and the data of a move back whose outcome
-    /// the cluster has lost. Without this, the choice of such a copy is refused.
+    /// Which data to keep if the chosen node has two sets of data for the volume. That happens if
+    /// the volume was being moved back to this node, and the cluster has lost the record of how the
+    /// move ended. The node then has both its old, outdated data and the moved data. In that case,
+    /// this field is required.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_move: Option<LostMoveEnd>,
-    /// Whether to only check the choice, and describe it.
+    /// Whether to only check the request and return what it would do, without changing anything.
     #[serde(default)]
     pub dry_run: bool,
 }
 
-/// How a move back ends whose outcome the cluster has lost.
+/// Which data to keep, in a request that chooses the data for a volume's jobs. This choice is
+/// needed if the volume was being moved back to an earlier node, and the cluster has lost the
+/// outcome of that move. That node then has both its outdated data and the moved data. `finish`
+/// replaces the outdated data with the moved data. `cancel` keeps the outdated data, and deletes
+/// the moved data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum LostMoveEnd {
-    /// The data of the move replaces the outdated contents.
+    /// Keeps the data that was moved to the node. The moved data replaces the node's outdated data.
     Finish,
-    /// The outdated contents stay, and the data of the move is deleted.
+    /// Keeps the node's outdated data, and deletes the data that was moved to the node.
     Cancel,
 }
 
-/// The outcome of a choice, or of its dry run.
+/// The response to a request to choose the copy of a volume that jobs use. A copy is the volume's
+/// data on one node. In a dry run, the response says what would happen.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VolumeChoice {
     /// The node on which the jobs run from now on.
     pub node: String,
-    /// The copies that the jobs get; the first one was requested.
+    /// The copies that the jobs use from now on: first the copy of the requested volume, then the
+    /// copies of the jobs' other volumes.
     pub chosen: Vec<ComparedCopy>,
-    /// The other copies of those volumes, which stay until they are removed.
+    /// The copies that were not chosen. Each stays on its node until someone removes the copy.
     pub left: Vec<ComparedCopy>,
     /// The jobs that start or restart on the chosen copies now.
     pub jobs: Vec<String>,
-    /// Whether a copy that is left has newer writes than the chosen one, or may have.
+    /// Whether a copy that was not chosen has, or may have, newer writes than the chosen copy.
     pub leaves_newer_writes: bool,
-    /// Warnings about data that the jobs don't get, and about nodes that may still run them.
+    /// Warnings about the choice. For example, the jobs don't get some data, or a lost node may
+    /// still be running the jobs.
     pub warnings: Vec<String>,
 }
 
-/// A copy in a choice.
+/// One copy of a volume, in the response to a request to choose which copy the volume's jobs use. A
+/// copy is the volume's data on one node. This copy was either chosen or left unused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ComparedCopy {
-    /// The volume's name in the engine.
+    /// The volume's name in the container engine, such as Docker.
     pub name: String,
     /// The copy's node.
     pub node: String,
-    /// The data that the copy has, in words.
+    /// A description of the data in this copy, for comparing it with the other copies.
     pub data: String,
 }

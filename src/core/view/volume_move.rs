@@ -6,7 +6,8 @@ use utoipa::{IntoParams, ToSchema};
 use crate::open_enum::open_enum;
 use crate::time::Time;
 
-/// A request to move a volume, with all that has to stay with it.
+/// A request to move a volume's data to another node. The jobs that use the volume move too, and
+/// take their other volumes along. Any job that must share a node with those jobs also moves.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct MoveRequest {
@@ -14,31 +15,37 @@ pub struct MoveRequest {
     pub from: String,
     /// The new node.
     pub to: String,
-    /// Whether the volume of processes is meant, if containers have one of the same name on the
-    /// node.
+    /// A node can have two volumes of the same name: one for containers, and one for tasks that run
+    /// as host processes. True selects the one for host processes. Needed only if the node has
+    /// both.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub process: bool,
     /// The bandwidth limit in bytes a second, for example `20Mi` [default: no limit].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bandwidth: Option<String>,
-    /// Whether to write into the outdated copies on the new node. That needs no space beside them,
-    /// but they are lost if the move fails.
+    /// Whether the move writes directly over outdated data on the new node. An earlier move of the
+    /// same volumes may have left such data there. That saves the disk space for a second copy, but
+    /// the outdated data is lost if the move fails.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub overwrite: bool,
-    /// Whether to only check the move, measure the volumes and estimate the pause.
+    /// Whether to change nothing, and only check that the move is possible, measure the volumes,
+    /// and estimate how long their jobs would be stopped.
     #[serde(default)]
     pub dry_run: bool,
 }
 
-/// The project of a move.
+/// Parameters that name the project in a request about work on volumes, such as moving them to
+/// another node or recovering them.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct MoveProject {
-    /// The volume's project [default: default; in a list, all].
+    /// The project of the volumes. If absent, a list covers all projects, and other requests use
+    /// the project `default`.
     pub project: Option<String>,
 }
 
-/// The volumes and jobs that a move takes along.
+/// The plan for moving a volume to another node, in a response. It lists all volumes and jobs that
+/// have to move together.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MovePlan {
     /// The ID of the move; absent in a dry run.
@@ -48,39 +55,46 @@ pub struct MovePlan {
     pub from: String,
     /// The new node.
     pub to: String,
-    /// The requested volume and the named ones; in a dry run, also all anonymous ones.
+    /// The volumes that move: the requested volume, and the other named volumes of the jobs that
+    /// move. A dry run also lists those jobs' anonymous (unnamed) volumes.
     pub volumes: Vec<PlannedVolume>,
-    /// The jobs that are stopped for the last pass, and run on the new node afterwards.
+    /// The jobs that move. They are stopped while the last changes of the data are copied, and run
+    /// on the new node afterwards.
     pub jobs: Vec<String>,
-    /// Why each named volume and job but the requested one has to move.
+    /// Explanations of why the jobs and the other named volumes have to move together with the
+    /// requested volume.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub reasons: Vec<String>,
     /// A rough estimate of the milliseconds for which the jobs don't run; only in a dry run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub estimated_pause_ms: Option<u64>,
-    /// Warnings about what stays behind, or delays the move.
+    /// Warnings about data that stays on the old node, and about anything that delays the move.
     pub warnings: Vec<String>,
 }
 
-/// A volume of a move.
+/// One volume in the plan for moving volumes to another node, in a response.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PlannedVolume {
-    /// The volume's name in the engine.
+    /// The volume's name in the container engine, such as Docker.
     pub name: String,
-    /// The volume's size in bytes, without holes; only measured in a dry run.
+    /// The volume's size in bytes, not counting the holes of sparse files; only measured in a dry
+    /// run.
     pub size: Option<u64>,
     /// The number of files and directories; only counted in a dry run.
     pub files: Option<u64>,
 }
 
-/// A move that is in progress, or has ended.
+/// A response that describes a move of volumes to another node, in progress or ended. The data is
+/// copied in passes while the jobs run. Then the jobs stop for a last pass, and switch to the new
+/// node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VolumeMoveRow {
     /// The move's ID.
     pub id: u64,
     /// The move's project.
     pub project: String,
-    /// The requested volume, and then the other named ones.
+    /// The names of the volumes that move: first the requested volume, then the other named volumes
+    /// that have to move with it.
     pub volumes: Vec<String>,
     /// The jobs that move with the volumes.
     pub jobs: Vec<String>,
@@ -88,23 +102,27 @@ pub struct VolumeMoveRow {
     pub from: String,
     /// The new node.
     pub to: String,
-    /// The move's state. `starting` and `done` come after the switch; a move that is `failed` or
-    /// `cancelled` has not switched, and one that is `undone` has switched back.
+    /// The move's state. In `starting` and `done`, the jobs have switched to the new node. A move
+    /// that is `failed` or `cancelled` has not switched the jobs. In `undone`, the jobs have
+    /// returned to the old node.
     pub status: VolumeMoveState,
     /// The move's progress, or what it waits for, in words.
     pub message: String,
     /// Whether the move can be cancelled.
     pub cancellable: bool,
-    /// Whether the move has ended, and no longer waits for its jobs to be ready.
+    /// Whether the move has ended. False as long as the move waits for the moved jobs to become
+    /// ready.
     pub ended: bool,
-    /// The reason why the move has failed or was interrupted, or which job did not become ready.
+    /// An error message. It says why the move has failed or was interrupted, or names a job that
+    /// did not become ready.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
     /// The number of the current pass, from 1; 0 before the first.
     pub pass: u32,
-    /// Bytes of the volumes; 0 before the first pass.
+    /// The total size of the volumes in bytes; 0 before the first pass.
     pub size: u64,
-    /// Bytes of the volumes that the current pass has compared.
+    /// The progress of the current pass: the number of bytes that have been compared between the
+    /// old and the new node.
     pub compared: u64,
     /// Bytes that all passes have sent.
     pub sent: u64,
@@ -113,36 +131,45 @@ pub struct VolumeMoveRow {
     pub bandwidth: Option<u64>,
     /// The time when the move began.
     pub started_at: Time,
-    /// Milliseconds from the last stop of the move's jobs until they were ready again.
+    /// How long the moved jobs were down, in milliseconds. The time runs from when the jobs were
+    /// last stopped until they were ready again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pause_ms: Option<u64>,
 }
 
 open_enum! {
-    /// The state of a move of volumes.
+    /// The state of a move of volumes to another node. `copying`: the data is copied while the jobs
+    /// run. `stopping`: the jobs are being stopped. `verifying`: the last changes are copied and
+    /// checked. `starting`: the jobs start on the new node. `undone`: no task could start there, so
+    /// the jobs have returned to the old node.
     VolumeMoveState {
         Copying = "copying",
         Stopping = "stopping",
         Verifying = "verifying",
-        /// The move has switched to the new copies, and has not ended yet.
+        /// The jobs have switched to the data on the new node, and are starting there. The move has
+        /// not ended yet.
         Starting = "starting",
         Done = "done",
         Failed = "failed",
         Cancelled = "cancelled",
-        /// No task could start on the new node, and the old copies are the current ones again.
+        /// No task could start on the new node, so the jobs use the data on the old node again.
         Undone = "undone",
     }
 }
 
-/// A volume that follows a drain.
+/// A volume on a node that is being drained, in a response about the drain. The volume has to move
+/// to another node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DrainVolume {
-    /// The volume's name in the engine; `REPLICA:PATH` for one that ends with its container, and
-    /// `(anonymous)` for all that have not been checked.
+    /// The volume's name in the container engine. Some unnamed (anonymous) volumes are deleted
+    /// together with their container. Such a volume appears as `REPLICA:PATH`, where `PATH` is the
+    /// mount path. The name `(anonymous)` stands for all unnamed volumes that the drain has not
+    /// examined yet.
     pub name: String,
     /// The volume's project.
     pub project: String,
-    /// The volume's new node, or the draining one while it is checked; absent if it can't move.
+    /// The node to which the volume moves. While the drain is still examining the volume, this is
+    /// the drained node itself. Absent if the volume can't move.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<String>,
     /// The volume's progress, or why it can't move.
@@ -152,11 +179,13 @@ pub struct DrainVolume {
     pub plan: Option<MovePlan>,
 }
 
-/// The dry run of a drain.
+/// Parameters of a request for a dry run of draining a node. The dry run shows what would move to
+/// other nodes.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct PlanDrain {
-    /// Whether to move all volumes, not only those with `move: auto`.
+    /// Whether the drain would move all of the node's volumes, not only those that have `move:
+    /// auto` in their job file.
     #[serde(default)]
     pub move_volumes: bool,
 }

@@ -7,7 +7,9 @@ use utoipa::ToSchema;
 use crate::open_enum::open_enum;
 use crate::time::Time;
 
-/// A restore, upload, removal or recovery that is in progress, or has ended lately.
+/// A response that describes an operation on volumes. An operation is background work of one of
+/// these kinds: restoring volumes from a backup or an uploaded file, removing volumes, or
+/// recovering the missing data of volumes. The operation is in progress, or has ended recently.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct OperationRow {
     /// The operation's ID.
@@ -16,16 +18,18 @@ pub struct OperationRow {
     pub kind: VolumeWorkKind,
     /// The operation's project.
     pub project: String,
-    /// The node whose volumes it changes.
+    /// The node on which the operation changes volumes.
     pub node: String,
-    /// Whether the operation waits for that node, which is lost.
+    /// Whether the operation is waiting because its node is lost.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub node_lost: bool,
-    /// The caller that has requested it.
+    /// The caller that has requested the operation.
     pub by: String,
-    /// The operation's volumes. Jobs get all of them or none.
+    /// The volumes that the operation changes. Either all of these volumes become available to
+    /// jobs, or none does.
     pub volumes: Vec<OperationVolumeRow>,
-    /// The operation's state. Only `done` is a success, and only without `unread` paths.
+    /// The operation's state. Even if the state is `done`, some files may not have been restored.
+    /// Each volume of the operation lists such files in the field `unread`.
     pub status: OperationState,
     /// The operation's progress, or what it waits for, in words.
     pub message: String,
@@ -34,64 +38,75 @@ pub struct OperationRow {
     /// The reason why the operation has failed, or was last interrupted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
-    /// The code of that error, if the agent has answered a removal or an upload with it.
+    /// A machine-readable code for why the operation has failed. Present only if the node's agent
+    /// returned an error when it was asked to remove a volume, or to accept an uploaded file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error_code: Option<OperationErrorCode>,
-    /// Bytes that it has written.
+    /// The bytes that the operation has written so far.
     pub done_bytes: u64,
-    /// Bytes that it has to write; absent if that is not known.
+    /// The total bytes that the operation has to write; absent if that is not known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub total_bytes: Option<u64>,
     /// The time when the operation began.
     pub started_at: Time,
 }
 
-/// A volume of an operation.
+/// One volume of an operation, in a response. An operation is background work of one of these
+/// kinds: restoring volumes from a backup or an uploaded file, removing volumes, or recovering the
+/// missing data of volumes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct OperationVolumeRow {
-    /// The volume's name in the engine.
+    /// The volume's name in the container engine, such as Docker.
     pub name: String,
-    /// Where its data comes from, in words; absent in an upload or a removal.
+    /// Where the volume's new data comes from, in words; absent for an upload or a removal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<String>,
-    /// The first of the paths that could not be read from a damaged snapshot.
+    /// The first few paths that could not be restored, because the backup snapshot is damaged.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unread: Vec<String>,
-    /// The number of all those paths.
+    /// The total number of paths that could not be restored, because the backup snapshot is
+    /// damaged.
     #[serde(default)]
     pub unread_count: u64,
-    /// Whether the operation may have changed the volume before it failed or was cancelled.
+    /// Whether the operation has failed or was cancelled, but may already have changed the volume.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub in_doubt: bool,
 }
 
-/// A move, a run of a backup or an operation that is in progress.
+/// One entry in a response that lists the work in progress on volumes. The work is a move to
+/// another node, a run of a backup, or an operation. An operation is background work of one of
+/// these kinds: restoring volumes from a backup or an uploaded file, removing volumes, or
+/// recovering the missing data of volumes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct InProgressRow {
     /// The kind of the work.
     pub kind: VolumeWorkKind,
-    /// The ID of the move, the run or the operation.
+    /// The ID of the move, the backup run or the operation.
     pub id: u64,
     /// The project of the work.
     pub project: String,
-    /// The names of its volumes, or that of the backup.
+    /// The names of the affected volumes, or for a run of a backup, the backup's name.
     pub what: String,
-    /// The node that it writes to; absent for a backup.
+    /// The node on which the work changes volumes; absent for a backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
-    /// The `status` of the move, the run or the operation.
+    /// The state of the work: the same value as the field `status` of the move, the backup run or
+    /// the operation.
     pub phase: String,
     /// The share that is done, from 0 to 100; absent if it is not known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub percent: Option<u8>,
-    /// Its progress, or what it waits for, in words.
+    /// The progress of the work, or what the work waits for, in words.
     pub message: String,
-    /// The time when it began.
+    /// The time when the work began.
     pub started_at: Time,
 }
 
 open_enum! {
-    /// A kind of work on volumes. All but `move` and `backup` are operations.
+    /// A kind of background work on volumes. `restore`: restoring from a backup. `upload`:
+    /// restoring from an uploaded file. `removal`: deleting a volume. `recovery`: recovering
+    /// missing data. The API lists these four together as volume operations. `move`: moving volumes
+    /// to another node. `backup`: a run of a backup. The API lists moves and backups separately.
     VolumeWorkKind {
         Move = "move",
         Backup = "backup",
@@ -103,7 +118,9 @@ open_enum! {
 }
 
 open_enum! {
-    /// An agent's error, by the `code` of the problem that a waiting request gets for it.
+    /// The error that a node's agent returned when it was asked to remove a volume, or to accept
+    /// uploaded files for a volume. If an API request waits for that work, the field `code` of the
+    /// error response has the same value.
     OperationErrorCode {
         NotFound = "not_found",
         AgentRefused = "agent_refused",
@@ -112,10 +129,14 @@ open_enum! {
 }
 
 open_enum! {
-    /// The state of an operation on volumes.
+    /// The state of an operation on volumes. An operation is background work of one of these kinds:
+    /// restoring volumes from a backup or an uploaded file, removing volumes, or recovering the
+    /// missing data of volumes. `stopping`: the operation has failed or was cancelled, and waits
+    /// until the node's agent has stopped the work.
     OperationState {
         Running = "running",
-        /// The operation has failed or was cancelled, and waits for its agent to stop.
+        /// The operation has failed or was cancelled, and waits until the node's agent has stopped
+        /// the work.
         Stopping = "stopping",
         Done = "done",
         Failed = "failed",

@@ -9,7 +9,9 @@ use super::next_step::NextStep;
 use super::open_enum::open_enum;
 use super::time::Time;
 
-/// The stat of a znode. Zxids and session IDs are hexadecimal, for example `0x1f`.
+/// The metadata of a znode, in a response. ZooKeeper calls it the stat. A znode is a node in the
+/// ZooKeeper tree that orch serves. A zxid is the ID of a ZooKeeper transaction. Zxids and session
+/// IDs are hexadecimal, for example `0x1f`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkStat {
     /// The kind of the znode.
@@ -24,7 +26,8 @@ pub struct ZkStat {
     pub created_at: Time,
     /// The time when the znode's data last changed.
     pub modified_at: Time,
-    /// The version of the znode's data, for `?version=`.
+    /// The version of the znode's data. Pass this number as `?version=` in a later change. That
+    /// change then succeeds only if the data still has this version.
     pub version: i32,
     /// The number of changes of the znode's children.
     pub cversion: i32,
@@ -43,7 +46,8 @@ pub struct ZkStat {
 }
 
 open_enum! {
-    /// The kind of a znode, which decides when it is deleted.
+    /// The kind of a znode, which decides when the znode is deleted. A znode is a node in the
+    /// ZooKeeper tree that orch serves.
     ZnodeKind {
         Persistent = "persistent",
         Ephemeral = "ephemeral",
@@ -52,42 +56,48 @@ open_enum! {
     }
 }
 
-/// An ACL entry: the permissions of an identity.
+/// One entry in the access control list (ACL) of a ZooKeeper znode, in a response. The entry gives
+/// permissions to one identity.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkAcl {
     /// The permissions as letters: c(reate), d(elete), r(ead), w(rite), a(dmin).
     pub perms: String,
-    /// The scheme: `world`, `digest`, `ip`, `x509`, `sasl`.
+    /// The authentication scheme by which the identity is recognized: `world`, `digest`, `ip`,
+    /// `x509`, `sasl`.
     pub scheme: String,
-    /// The identity within the scheme.
+    /// The identity that gets the permissions. Its form depends on the entry's authentication
+    /// scheme: for example, it is an IP address for the scheme `ip`.
     pub id: String,
 }
 
-/// A znode.
+/// A response with a znode's data and metadata. A znode is a node in the ZooKeeper tree that orch
+/// serves.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkNode {
     /// The znode's path.
     pub path: String,
     /// The znode's data in Base64; null if it has none, which differs from empty data.
     pub data: Option<String>,
-    /// The znode's stat.
+    /// The znode's metadata, such as its version and its times.
     pub stat: ZkStat,
     /// The znode's ACL.
     pub acl: Vec<ZkAcl>,
 }
 
-/// A child in a list.
+/// One child znode, in a response that lists the children of a znode. A znode is a node in the
+/// ZooKeeper tree that orch serves.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkChild {
     /// The child's name.
     pub name: String,
     /// The child's path.
     pub path: String,
-    /// The child's stat.
+    /// The child znode's metadata, such as its version and its times.
     pub stat: ZkStat,
 }
 
-/// The result of writing a znode.
+/// The response to a request to write a znode's data. A znode is a node in the ZooKeeper tree that
+/// orch serves.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkWritten {
     /// The znode's path.
@@ -96,23 +106,25 @@ pub struct ZkWritten {
     pub created: bool,
     /// The znode's new version.
     pub version: i32,
-    /// The zxid of the change.
+    /// The ID of the ZooKeeper transaction (zxid) that made the change.
     pub zxid: String,
 }
 
-/// The result of deleting znodes.
+/// The response to a request to delete znodes. A znode is a node in the ZooKeeper tree that orch
+/// serves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkRemoved {
     /// The number of deleted znodes.
     pub nodes: u64,
 }
 
-/// A znode with the totals of its subtree.
+/// One znode with the totals of its subtree, in a response that lists a part of the tree. A znode
+/// is a node in the ZooKeeper tree that orch serves.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkTreeRow {
     /// The znode's path.
     pub path: String,
-    /// The znode's level below the topmost znode.
+    /// How many levels the znode is below the znode that the request names.
     pub depth: u32,
     /// The kind of the znode.
     pub kind: ZnodeKind,
@@ -122,25 +134,28 @@ pub struct ZkTreeRow {
     pub bytes: u64,
     /// The number of znodes in the subtree, including this one.
     pub nodes: u64,
-    /// The size of the data in the subtree in bytes, including that of this znode.
+    /// The size of the data in the subtree in bytes, including this znode's own data.
     pub bytes_below: u64,
 }
 
-/// The upper levels of a znode tree.
+/// A response that lists a znode and the znodes below it, down to the requested depth. A znode is a
+/// node in the ZooKeeper tree that orch serves.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkTree {
     /// The znodes, parents first.
     pub rows: Vec<ZkTreeRow>,
-    /// Whether rows were left out because of the limit.
+    /// Whether some znodes were left out, because the response has reached its maximum number of
+    /// rows.
     pub cut: bool,
 }
 
-/// A summary of all znodes.
+/// A response with totals for the whole ZooKeeper tree that orch serves. A node of that tree is
+/// called a znode.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkSummary {
-    /// The newest zxid.
+    /// The ID of the newest ZooKeeper transaction (zxid).
     pub zxid: String,
-    /// The digest of the tree, as computed by ZooKeeper 3.6 and later.
+    /// The checksum (digest) of the tree, as computed by ZooKeeper 3.6 and later.
     pub digest: String,
     /// Number of znodes.
     pub nodes: u64,
@@ -150,51 +165,65 @@ pub struct ZkSummary {
     pub acls: u64,
     /// Number of sessions.
     pub sessions: u64,
-    /// The number of imported sessions that wait for their clients to reconnect.
+    /// The number of sessions that were imported from a ZooKeeper ensemble, and whose clients have
+    /// not reconnected to orch yet.
     #[serde(default)]
     pub waiting_sessions: u64,
     /// Number of ephemeral znodes.
     pub ephemerals: u64,
     /// Number of container znodes and znodes with a TTL.
     pub mortals: u64,
-    /// The current position in the change log, for `?since=` of the watch.
+    /// The current position in the log of znode changes. Pass it as `?since=` when watching znodes,
+    /// to get all later changes.
     pub position: u64,
 }
 
-/// A session of a ZooKeeper client.
+/// The session of a ZooKeeper client, in a response. orch serves such clients in place of
+/// ZooKeeper.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkSession {
     /// The session's ID, for example `0x1f`.
     pub id: String,
-    /// The session's state; `waiting`: imported, and its client has not reconnected yet; `revoked`:
-    /// ended by a restore, which its client may not know yet.
+    /// The session's state. `waiting`: the session was imported from a ZooKeeper ensemble, and its
+    /// client has not reconnected to orch yet. `revoked`: restoring a snapshot of the cluster's
+    /// state has ended the session, and its client may not know that yet.
     pub state: ZkSessionState,
     /// The session's timeout in milliseconds.
     pub timeout_ms: i32,
-    /// The minimum time left for a waiting session to reconnect; a new leader restarts it.
+    /// The time left for the client to reconnect, in milliseconds. The client gets at least this
+    /// long. Only for a session that was imported from a ZooKeeper ensemble, and whose client has
+    /// not reconnected to orch yet. The countdown starts again when the cluster gets a new leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time_left_ms: Option<u64>,
     /// The number of the session's ephemeral znodes.
     pub ephemerals: u64,
-    /// The first ten paths of the session's ephemeral znodes, shortened. Of a revoked session, the
-    /// znodes below which it blocks new ephemeral ones.
+    /// The paths of the session's first ten ephemeral znodes; long paths are shortened. If
+    /// restoring a snapshot of the cluster's state has ended the session (the state `revoked`), the
+    /// parents of those znodes are listed instead. No ephemeral znode can be created below those
+    /// parents while the session has that state.
     pub ephemeral_paths: Vec<String>,
 }
 
 open_enum! {
-    /// The state of a ZooKeeper session.
+    /// The state of a ZooKeeper client's session. `waiting`: the session was imported from a
+    /// ZooKeeper ensemble, and its client has not reconnected to orch yet. `revoked`: restoring a
+    /// snapshot of the cluster's state has ended the session, and its client may not know that yet.
     ZkSessionState {
         Active = "active",
-        /// It was imported, and its client has not reconnected yet.
+        /// The session was imported from a ZooKeeper ensemble, and the client has not reconnected
+        /// to orch yet.
         Waiting = "waiting",
-        /// A restore has ended it.
+        /// The session was ended when a snapshot of the cluster's state was restored. The client
+        /// may not know that yet.
         Revoked = "revoked",
         Expired = "expired",
         Ended = "ended",
     }
 }
 
-/// The status of the sessions that came with a cutover or an import.
+/// A part of the response about an import from a ZooKeeper ensemble. The import has taken over the
+/// sessions of the ensemble's clients. This part shows how many of those clients have reconnected
+/// to orch.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkClients {
     /// The number of sessions.
@@ -205,16 +234,20 @@ pub struct ZkClients {
     pub waiting: u64,
     /// The number of sessions that have expired without reconnecting.
     pub expired: u64,
-    /// The number of sessions that were ended before they reconnected, by an operator or a restore.
+    /// The number of sessions that were ended before their clients reconnected. Such a session was
+    /// ended by an operator, or by restoring a snapshot of the cluster's state.
     pub ended: u64,
-    /// The first ten sessions that wait, and the first ten that have expired.
+    /// Sessions whose clients have not reconnected. The list has the first ten sessions that are
+    /// still waiting for their client, and the first ten sessions that have expired.
     pub missing: Vec<ZkSession>,
 }
 
-/// A warning about ZooKeeper's clients that needs an operator.
+/// A warning about orch's ZooKeeper service, in a response. An operator has to attend to either a
+/// migration from ZooKeeper or some client sessions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkWarning {
-    /// The subject of the warning: `migration NAME` or `revoked sessions`.
+    /// What the warning is about: `migration NAME`, or `revoked sessions` for sessions that were
+    /// ended by restoring a snapshot of the cluster's state.
     pub subject: String,
     /// The problem in words.
     pub sentence: String,
@@ -222,20 +255,23 @@ pub struct ZkWarning {
     pub next_step: NextStep,
 }
 
-/// A change of a znode.
+/// One change of a znode, in the stream that answers a request to watch znodes. A znode is a node
+/// in the ZooKeeper tree that orch serves.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkChange {
-    /// The position of the change in the change log, for `?since=`.
+    /// The position of this change in the log of znode changes. Pass it as `?since=` to continue
+    /// watching after this change.
     pub position: u64,
     /// The kind of the change: `created`, `deleted` or `data`.
     pub change: String,
     /// The znode's path.
     pub path: String,
-    /// The zxid of the change.
+    /// The ID of the ZooKeeper transaction (zxid) that made the change.
     pub zxid: String,
 }
 
-/// A client port of the source ensemble that was seen open.
+/// An open client port of a ZooKeeper ensemble, in a response about a migration from that ensemble
+/// to orch. While the port is open, clients can still connect to the ensemble.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkPortSeen {
     /// The port's address, as `host:port`.
@@ -246,7 +282,8 @@ pub struct ZkPortSeen {
     pub at: Time,
 }
 
-/// A server of the source ensemble.
+/// One server of a ZooKeeper ensemble, in a response about an import. The import copies data from
+/// that ensemble to orch.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkMember {
     /// The server's ID.
@@ -258,12 +295,16 @@ pub struct ZkMember {
     pub client: Option<String>,
 }
 
-/// An import of znodes, or a live migration.
+/// A response that describes an import of znodes from ZooKeeper. The ZooKeeper side is called the
+/// source. The import builds a separate tree in orch, called the copy. A live migration is an
+/// import that keeps following the source until the cutover. At the cutover, the copy replaces the
+/// tree that orch serves, and clients switch to orch. A zxid is the ID of a ZooKeeper transaction.
+/// A digest is ZooKeeper's checksum of a tree.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkImportRow {
     /// The import's name.
     pub name: String,
-    /// The source of the import.
+    /// A text that identifies the source, from which the import copies.
     pub source: String,
     /// Whether the import is a live migration, which follows the source until the cutover.
     pub live: bool,
@@ -271,28 +312,30 @@ pub struct ZkImportRow {
     pub phase: MigrationPhase,
     /// The reason why the import was stopped or aborted.
     pub reason: String,
-    /// A stable code for `reason`, if it has one.
+    /// A stable, machine-readable code for why the import was stopped or aborted, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
-    /// The generation of the copy: increases with every restart of the import.
+    /// A counter that increases whenever the import starts over with a new copy.
     pub generation: u64,
     /// The number of cancelled cutover attempts.
     pub attempt: u64,
-    /// Whether the ZooKeeper endpoint stays closed to clients although the import has ended.
+    /// Whether orch still refuses ZooKeeper clients although the import has ended. That is the case
+    /// after a live migration was aborted.
     pub keeps_closed: bool,
     /// Client ports of the source ensemble that were seen open.
     pub ports_seen: Vec<ZkPortSeen>,
     /// The servers of the source ensemble, from its `/zookeeper/config`.
     pub members: Vec<ZkMember>,
-    /// The number of the next chunk of rows.
+    /// The source's data is uploaded to orch in numbered chunks. This is the number of the next
+    /// chunk that the import expects.
     pub next_chunk: u64,
     /// The newest zxid of the copy.
     pub zxid: String,
     /// The digest of the copy.
     pub digest: String,
-    /// The digest as computed by ZooKeeper servers with an ASCII character set.
+    /// The digest of the copy as ZooKeeper servers compute it if their character set is ASCII.
     pub digest_ascii: String,
-    /// The digest as computed by ZooKeeper servers with the character set ISO 8859-1.
+    /// The digest of the copy as ZooKeeper servers compute it if their character set is ISO 8859-1.
     #[serde(default)]
     pub digest_latin1: String,
     /// Number of znodes in the copy.
@@ -303,24 +346,29 @@ pub struct ZkImportRow {
     pub sessions: u64,
     /// Number of ephemeral znodes in the copy.
     pub ephemerals: u64,
-    /// Number of ephemeral znodes without a session: they stay until they are deleted.
+    /// The number of ephemeral znodes that belong to no session. Such znodes stay until someone
+    /// deletes them.
     #[serde(default)]
     pub orphans: u64,
-    /// Number of znodes whose ACL the source itself has lost: only the super user can access them
-    /// until an ACL is set.
+    /// The number of znodes whose ACL was already missing in the source. Only ZooKeeper's super
+    /// user can access such a znode until an ACL is set.
     #[serde(default)]
     pub unknown_acls: u64,
     /// Number of transactions applied to the copy.
     pub transactions: u64,
-    /// Number of transactions verified by equal digests.
+    /// The number of verified transactions. A transaction counts as verified if the copy and the
+    /// source have the same digest after applying that transaction.
     pub proven: u64,
-    /// Number of transactions with a digest mismatch.
+    /// The number of transactions after which the checksums of the copy and of the source differed.
     pub mismatches: u64,
-    /// The zxid of the first unverified transaction.
+    /// The zxid of the first transaction after which the copy could not be verified against the
+    /// source.
     pub unverified_since: Option<String>,
-    /// The zxid at which the copy was last compared with a fresh one.
+    /// The zxid at which the copy was last verified by comparing it with a second, fresh copy of
+    /// the source.
     pub compared_at: Option<String>,
-    /// The zxid at which a comparison was requested, until it is done.
+    /// The copy can be verified by comparing it with a second, fresh copy of the source. This is
+    /// the zxid at which such a comparison was requested; null once the comparison is done.
     pub compare_since: Option<String>,
     /// The newest known zxid of the source.
     pub source_zxid: String,
@@ -328,7 +376,8 @@ pub struct ZkImportRow {
     pub lag_transactions: Option<u64>,
     /// The lag of the copy in milliseconds; 0 if it is up to date.
     pub lag_ms: u64,
-    /// Number of pings from the source with its zxid.
+    /// The number of heartbeats received from the source. In each, the source reports its newest
+    /// zxid.
     pub heard: u64,
     /// The shortest session timeout in the copy, in milliseconds.
     pub shortest_timeout_ms: Option<i32>,
@@ -336,23 +385,29 @@ pub struct ZkImportRow {
     pub started_at: Time,
     /// When the source last sent anything.
     pub heard_at: Time,
-    /// Milliseconds since `heard_at`, by the servers' clock; only of live migrations.
+    /// The milliseconds since the source last sent anything, by the clock of orch's servers; only
+    /// for live migrations.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub heard_ms_ago: Option<u64>,
     /// When the cutover took place.
     pub cut_over_at: Option<Time>,
     /// The newest zxid of the source at the cutover.
     pub cut_over_zxid: Option<String>,
-    /// The sessions that came with the import, while clients use its tree.
+    /// The status of the client sessions that were imported from the source; present while orch
+    /// serves the imported tree to clients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clients: Option<ZkClients>,
-    /// The znodes that were merged; only in the response to the step `merge`.
+    /// A merge adds znodes from the copy to the tree that orch serves. This field has the number
+    /// and size of the added znodes. Present only in the response to a merge request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub merged: Option<ZkMerged>,
 }
 
 open_enum! {
-    /// The phase of an import or a migration of ZooKeeper data.
+    /// The phase of an import or a live migration of ZooKeeper data to orch. `following`: orch
+    /// applies the ensemble's new transactions as they happen. `cut_over`: the copied tree has
+    /// replaced the one that orch serves to clients. `stopped`: an operator has to solve a problem.
+    /// `finished`: clients stay on orch. `rolled_back`: clients have returned to the ensemble.
     MigrationPhase {
         Copying = "copying",
         CatchingUp = "catching_up",
@@ -365,7 +420,8 @@ open_enum! {
     }
 }
 
-/// The znodes that a merge brought.
+/// A part of the response to merging an import from ZooKeeper. Merging adds the imported znodes to
+/// the tree that orch serves to ZooKeeper clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkMerged {
     /// The number of merged znodes.
@@ -374,13 +430,17 @@ pub struct ZkMerged {
     pub bytes: u64,
 }
 
-/// A step of an import.
+/// A request that starts, advances or ends an import of znodes from ZooKeeper. The field `step`
+/// selects the action. The ZooKeeper side is called the source. The import builds a separate tree
+/// in orch, called the copy. At the cutover, the copy replaces the tree that orch serves to
+/// clients. Alternatively, a merge adds the copy's znodes to that tree. A zxid is the ID of a
+/// ZooKeeper transaction.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "step", rename_all = "snake_case", deny_unknown_fields)]
 pub enum ZkStep {
     /// Starts the import, or resumes it if the source is the same.
     Start {
-        /// The source of the import.
+        /// A text that identifies the source, from which the import copies.
         source: String,
         /// Whether to follow the source until the cutover.
         #[serde(default)]
@@ -391,41 +451,49 @@ pub enum ZkStep {
     },
     /// Discards what was copied so far, and starts a new copy.
     Anew {
-        /// The `generation` that the import must have.
+        /// The import's current `generation`. That counter increases whenever the import starts
+        /// over. The step is refused if the import has another value.
         generation: u64,
-        /// The reason; may be empty.
+        /// The reason for starting over; may be empty.
         #[serde(default)]
         why: String,
     },
-    /// Reports that all rows have been sent.
+    /// Reports that all of the source's data has been uploaded to the import.
     Copied {
-        /// The `generation` that the import must have.
+        /// The import's current `generation`. That counter increases whenever the import starts
+        /// over. The step is refused if the import has another value.
         generation: u64,
         /// The newest zxid that the copy certainly contains, for example `0x1f`.
         zxid: String,
-        /// Whether the copy may contain some transactions that are newer than `zxid`.
+        /// Whether the source may have changed while it was being read. The copy may then contain
+        /// some transactions that are newer than the zxid that this request reports.
         fuzzy: bool,
     },
-    /// Reports that all transactions have been sent that the copy may contain in part.
+    /// Reports that the copy is consistent now. The source may have changed while it was being
+    /// read. All transactions from that time have now been sent. From here on, the checksums of the
+    /// copy and of the source must match.
     Exact {
-        /// The `generation` that the import must have.
+        /// The import's current `generation`. That counter increases whenever the import starts
+        /// over. The step is refused if the import has another value.
         generation: u64,
     },
-    /// Requests a comparison of the copy with a fresh one, including ACLs and sessions.
+    /// Requests a verification of the copy. The copy is compared with a second, fresh copy of the
+    /// source, including ACLs and sessions.
     Compare,
     /// The cutover: the copy replaces the tree that clients see.
     CutOver {
-        /// The zxid that must be the newest of the copy, for example `0x1f`.
+        /// The zxid that the copy's newest transaction must have, for example `0x1f`.
         at: String,
-        /// The import's `attempt`; the step applies only if no cutover was cancelled since it had
-        /// this value.
+        /// The value of the import's field `attempt` that the caller last read. That field counts
+        /// cancelled cutovers. The step applies only if no cutover has been cancelled since.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         attempt: Option<u64>,
         /// Extra time for sessions to reconnect, in milliseconds [default: 60000].
         #[serde(default, skip_serializing_if = "Option::is_none")]
         grace_ms: Option<u64>,
     },
-    /// Cancels cutovers in flight; refused after a cutover.
+    /// Cancels requests for a cutover that were sent but have not taken effect yet. Refused once
+    /// the cutover has taken place.
     CallOff,
     /// Reports client ports of the source ensemble that are open.
     PortsOpen {
@@ -434,7 +502,8 @@ pub enum ZkStep {
         /// The machine that saw the ports open.
         from: String,
     },
-    /// Records settings of the source, in place of earlier ones of that kind.
+    /// Records settings of the source ensemble. Settings read from its servers and settings from
+    /// its `zoo.cfg` are kept as two sets. The request replaces one of these sets.
     SourceSettings {
         /// The values of the settings, by key.
         settings: BTreeMap<String, String>,
@@ -445,31 +514,36 @@ pub enum ZkStep {
     },
     /// Merges the copy, or a part of it, into the tree that clients see.
     Merge {
-        /// The `generation` that the import must have.
+        /// The import's current `generation`. That counter increases whenever the import starts
+        /// over. The step is refused if the import has another value.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         generation: Option<u64>,
-        /// The target path; missing parents are created. At `/` the root keeps its own data and
-        /// ACL, unless the whole tree is merged.
+        /// The path at which the copied znodes are added, in the tree that orch serves to clients.
+        /// Missing parents are created. If the path is `/`, the root keeps its own data and ACL,
+        /// unless the whole copy is merged.
         at: String,
-        /// The topmost znode to merge.
+        /// The path of the subtree of the copy that is merged.
         only: String,
-        /// The action for existing znodes: `refuse`, `keep`, `overwrite` or `replace`.
+        /// What to do with znodes that already exist at the target. `refuse`: refuse the merge.
+        /// `keep`: leave them unchanged. `overwrite`: replace their data and ACLs. `replace`: first
+        /// remove everything at the target.
         existing: String,
     },
     /// Finishes a migration: clients stay on orch.
     Finish,
     /// Rolls a migration back: clients return to the source ensemble.
     RolledBack,
-    /// Aborts the import. After an aborted live migration the ZooKeeper endpoint stays closed,
-    /// since the clients still use the source.
+    /// Aborts the import. If the import was following the source live, orch keeps refusing
+    /// ZooKeeper clients, because the clients still use the source.
     Abort {
-        /// The reason.
+        /// The reason for aborting the import.
         reason: String,
-        /// The `generation` that the import must have.
+        /// The import's current `generation`. That counter increases whenever the import starts
+        /// over. The step is refused if the import has another value.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         generation: Option<u64>,
-        /// Whether to open the ZooKeeper endpoint to clients, with the tree that orch has; also
-        /// possible after the import was aborted.
+        /// Whether orch starts to accept ZooKeeper clients. The clients then see orch's existing
+        /// tree, not the imported copy. This can also be requested after the import was aborted.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         open: bool,
     },

@@ -6,16 +6,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The servers with their ZooKeeper endpoints.
+/// A response that lists the cluster's servers with their ZooKeeper endpoints. A ZooKeeper endpoint
+/// is the port on which an orch server serves ZooKeeper clients.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkServers {
-    /// The cluster's log format.
+    /// The version of the storage format that the cluster uses for its state. It is the newest
+    /// format that all servers support. Release 0.5 supports format 5.
     pub format: u32,
     /// The servers, ordered by name.
     pub servers: Vec<ZkServer>,
 }
 
-/// A server with its ZooKeeper endpoint.
+/// One orch server with its ZooKeeper endpoint, in a response. The endpoint is the port on which
+/// the server serves ZooKeeper clients.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkServer {
     /// The server's name.
@@ -29,7 +32,9 @@ pub struct ZkServer {
     pub settings: Option<ZkSettings>,
 }
 
-/// The settings of an endpoint, without secrets; each is the flag `--zk-…` of that name.
+/// The settings of an orch server's ZooKeeper endpoint, in a response. The endpoint is the port on
+/// which the server serves ZooKeeper clients. Each field corresponds to the server's flag `--zk-…`
+/// of the same name. Secrets are left out.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct ZkSettings {
@@ -47,9 +52,10 @@ pub struct ZkSettings {
     pub max_request: u64,
     /// The maximum number of connections from one address; 0: unlimited.
     pub max_connections: u64,
-    /// The four-letter words that the endpoint answers, or `*`.
+    /// ZooKeeper's four-letter admin commands, such as `srvr`, that the endpoint answers; `*`
+    /// stands for all.
     pub four_letter_words: BTreeSet<String>,
-    /// Whether there is a super user.
+    /// Whether a ZooKeeper super user is configured. No ACL restricts that user.
     pub super_digest: bool,
     /// The hash algorithm of passwords in ACLs.
     pub digest_algorithm: String,
@@ -57,7 +63,8 @@ pub struct ZkSettings {
     pub sasl_users: Option<BTreeSet<String>>,
     /// The SASL users that no ACL restricts.
     pub sasl_super: BTreeSet<String>,
-    /// The authentication schemes of which clients need one; empty: none.
+    /// The authentication schemes that are required of clients. Each client must authenticate with
+    /// one of them. Empty if authentication is not required.
     pub require_auth: BTreeSet<String>,
     /// Whether ACLs are ignored.
     pub skip_acl: bool,
@@ -65,9 +72,9 @@ pub struct ZkSettings {
     pub extended_types: bool,
     /// Whether hard limits of quotas are enforced.
     pub enforce_quota: bool,
-    /// Whether the super user may change the server list.
+    /// Whether the super user may change the list of servers with ZooKeeper's `reconfig` command.
     pub reconfig: bool,
-    /// Whether clients can read without a leader.
+    /// Whether ZooKeeper clients can still read while the cluster has no leader.
     pub read_only: bool,
 }
 
@@ -97,18 +104,22 @@ impl Default for ZkSettings {
     }
 }
 
-/// The settings and contents of a migration's source ensemble.
+/// A response with the settings and contents of a ZooKeeper ensemble. A migration copies that
+/// ensemble's data to orch.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkSource {
     /// The settings that were recorded from the ensemble's `zoo.cfg`.
     pub settings: BTreeMap<String, String>,
-    /// The settings that the ensemble's servers showed at the start.
+    /// The settings that the ensemble's servers reported when the migration started.
     pub observed: BTreeMap<String, String>,
-    /// The contents of the copy; null until that is complete, and after the cutover.
+    /// The properties of the data that was copied from the ensemble, such as its session timeouts
+    /// and ACL schemes. Null until copying is complete, and again once clients have switched to
+    /// orch.
     pub contents: Option<ZkContents>,
 }
 
-/// The properties of a tree that the servers' settings must support.
+/// Properties of the data that was copied from a ZooKeeper ensemble, in a response. The ZooKeeper
+/// settings of orch's servers must support these properties.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkContents {
     /// The number of sessions.
@@ -117,20 +128,23 @@ pub struct ZkContents {
     pub shortest_timeout_ms: Option<i32>,
     /// The longest timeout of the sessions.
     pub longest_timeout_ms: Option<i32>,
-    /// The path of the largest znode, shortened.
+    /// The path of the largest znode. A long path is shortened.
     pub largest_path: String,
-    /// Bytes of a request that writes the data of the largest znode again.
+    /// The size in bytes of the request that a client would send to write the current data of the
+    /// largest znode. The maximum request size of orch's servers must be at least this large.
     pub largest_request: u64,
     /// The number of znodes with a TTL.
     pub ttl_nodes: u64,
     /// The number of paths with a quota.
     pub quotas: u64,
-    /// The schemes in ACLs; at most 1,000.
+    /// The authentication schemes that occur in the ACLs of the copied znodes. At most 1,000 are
+    /// listed.
     pub acl_schemes: BTreeSet<String>,
     /// The users in ACLs of the scheme `sasl`; at most 1,000.
     pub sasl_users: BTreeSet<String>,
-    /// The lengths of the hashes in ACLs of the scheme `digest`.
+    /// The different lengths of the password hashes in ACLs of the scheme `digest`. A length
+    /// indicates the hash algorithm.
     pub hash_lengths: BTreeSet<usize>,
-    /// Whether `/zookeeper/config` has addresses for clients.
+    /// Whether the ensemble's znode `/zookeeper/config` lists addresses to which clients connect.
     pub lists_client_addresses: bool,
 }
