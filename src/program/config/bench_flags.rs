@@ -6,7 +6,7 @@ use clap::{Args, Subcommand, ValueEnum};
 
 use super::ScheduleBenchArgs;
 use crate::model::resources::ByteSize;
-use crate::model::time::Millis;
+use crate::model::time::{DurationError, Millis};
 use crate::zookeeper::client::Ensemble;
 
 /// Verbs of `orch bench`.
@@ -392,19 +392,28 @@ pub enum BenchVerb {
     },
 }
 
-/// Parses a number without which there is nothing to measure.
-fn parse_count(text: &str) -> Result<usize, String> {
-    match text.parse::<usize>() {
-        Ok(0) => Err("must be at least 1".to_owned()),
-        parsed => parsed.map_err(|error| error.to_string()),
+/// Why a count or the duration of a run is refused.
+#[derive(Debug, thiserror::Error)]
+enum AmountError {
+    #[error("must be more than 0, or there is nothing to measure")]
+    Zero,
+    #[error(transparent)]
+    Count(#[from] std::num::ParseIntError),
+    #[error(transparent)]
+    Duration(#[from] DurationError),
+}
+
+fn parse_count(text: &str) -> Result<usize, AmountError> {
+    match text.parse()? {
+        0 => Err(AmountError::Zero),
+        count => Ok(count),
     }
 }
 
-/// Parses the duration of a run.
-fn parse_run(text: &str) -> Result<Millis, String> {
-    match text.parse::<Millis>() {
-        Ok(Millis(0)) => Err("must be longer than 0s".to_owned()),
-        parsed => parsed.map_err(|error| error.to_string()),
+fn parse_run(text: &str) -> Result<Millis, AmountError> {
+    match text.parse()? {
+        Millis(0) => Err(AmountError::Zero),
+        run => Ok(run),
     }
 }
 
