@@ -7,14 +7,18 @@ export type paths = Record<string, never>;
 export type webhooks = Record<string, never>;
 export interface components {
     schemas: {
-        /** @description A request to abort a deployment. */
+        /**
+         * @description A request to abort a deployment that is in progress. A deployment replaces the replicas of a
+         *     service or system job with those of a new version.
+         */
         AbortRequest: {
             /** @description Whether to revert to the last healthy version [default: true]. */
             revert?: boolean;
         };
         /**
-         * @description One message of a stream of access logs. It has a log line, a notice or an error. While the
-         *     stream is followed, a message may also have only the position that was reached in a proxy's log.
+         * @description One message of a stream of access logs. It has a log line, a notice or an error. If the client
+         *     has set the parameter `follow`, a message can also have only a position. That position says how
+         *     far a proxy's log has been read.
          */
         AccessLogLine: {
             at?: components["schemas"]["Time"] | null;
@@ -26,14 +30,17 @@ export interface components {
             note?: string | null;
             /**
              * Format: int64
-             * @description The position after this line in the proxy's log. Pass it in the parameter `after` to resume
-             *     reading from here.
+             * @description The position in the proxy's log at which this line ends. To resume reading from here, pass
+             *     the position in the parameter `after`.
              */
             offset?: number | null;
             /** @description The name of the proxy whose log the message is about. */
             proxy?: string;
         };
-        /** @description The result of a request to adopt running Mesos containers as the replicas of a new job. */
+        /**
+         * @description The response to a request to adopt Mesos containers. An adopted container keeps running, and
+         *     becomes a replica of a new job.
+         */
         AdoptReply: {
             /** @description Containers that were adopted, or would be with `dry_run`. */
             adopted: components["schemas"]["AdoptedTask"][];
@@ -50,18 +57,21 @@ export interface components {
             version: number;
         };
         /**
-         * @description A request to create a job that adopts containers which Mesos has started: they keep running, and
-         *     become the job's replicas.
+         * @description A request to create a job from containers that Mesos has started. The containers keep running,
+         *     and become the job's replicas. This is called adoption.
          */
         AdoptRequest: {
             /** @description Whether to only return what would be adopted, and change nothing. */
             dry_run?: boolean;
             /** @description The text of a job file in YAML. It must describe exactly one job, the one to create. */
             file: string;
-            /** @description The containers to adopt; at most as many as the job has replicas. */
+            /** @description The containers to adopt. Their number must not exceed the job's number of replicas. */
             tasks: components["schemas"]["AdoptTask"][];
         };
-        /** @description A Mesos task that runs as a container. */
+        /**
+         * @description A Mesos task that a request asks to adopt. An adopted container keeps running, and becomes a
+         *     replica of a new job.
+         */
         AdoptTask: {
             /**
              * @description The host on which Mesos runs the task. It must be a node of orch, given by its node name,
@@ -69,14 +79,18 @@ export interface components {
              */
             host: string;
             /**
-             * @description The host ports that Mesos gave the task, in the order in which the job file lists its ports.
-             *     Where the container itself publishes a port, that port is used instead.
+             * @description The host ports that Mesos gave the task. List them in the same order as the ports in the job
+             *     file. The container may already publish one of the job's ports on the host. For such a port,
+             *     orch keeps the published host port, and ignores the number given here.
              */
             ports?: number[];
             /** @description The task's ID, which the container has as the label `MESOS_TASK_ID`. */
             task_id: string;
         };
-        /** @description A running Mesos container that is kept as a replica of the new job. */
+        /**
+         * @description A container that was adopted, in the response to a request to adopt Mesos containers. An adopted
+         *     container keeps running, and becomes a replica of a new job.
+         */
         AdoptedTask: {
             /** @description The container's ID. */
             container_id: string;
@@ -95,9 +109,10 @@ export interface components {
             task_id: string;
         };
         /**
-         * @description What the advice has found. `too_large`, `too_small`: a task reserves much more, or less,
-         *     than it uses. `throttled`: its CPU limit often slows it down. `oom_killed`: it was killed at
-         *     its memory limit. `at_limit`: its memory is often close to the limit. `memory_growing`: its
+         * @description The kind of a finding in the advice on CPU and memory. `too_large`: a task reserves much
+         *     more than it uses. `too_small`: a task reserves less than it uses. `throttled`: the task's
+         *     CPU limit often slows it down. `oom_killed`: the task was killed at its memory limit.
+         *     `at_limit`: the task's memory is often close to the limit. `memory_growing`: the task's
          *     memory will reach the limit. `idle`: a service does almost nothing. `quota_full`,
          *     `cluster_full`: reservations will reach a project's quota or the cluster's capacity.
          *     `too_little_history`: there are too few measurements for advice.
@@ -105,19 +120,23 @@ export interface components {
          */
         AdviceKind: "too_large" | "too_small" | "throttled" | "oom_killed" | "at_limit" | "memory_growing" | "idle" | "quota_full" | "cluster_full" | "too_little_history";
         /**
-         * @description Advice on the CPU and memory that jobs should reserve, and on when quotas or the cluster will be
-         *     full. It is based on measured past usage.
+         * @description The response to a request for advice on resources. From measured usage, orch recommends how much
+         *     CPU and memory jobs should reserve. The advice also forecasts when quotas or the cluster will be
+         *     full.
          */
         AdviceReport: {
-            /** @description The findings, ordered by project and job. */
+            /**
+             * @description The findings, ordered by project and job. A finding is, for example, that a task reserves
+             *     much more memory than it uses.
+             */
             advice: components["schemas"]["AdviceRow"][];
-            /** @description The changes that follow from the advice, one for each job. */
+            /** @description The recommended changes of CPU and memory, one for each job. */
             changes: components["schemas"]["AdvisedChange"][];
-            /** @description The unit of money. */
+            /** @description The currency of the amounts of money, for example `EUR`. */
             currency: string;
             /**
-             * @description The reasons why measurements are missing. While any are missing, the advice does not propose
-             *     to lower a reservation.
+             * @description The reasons why some measurements of resource usage are missing. While measurements are
+             *     missing, orch recommends no smaller reservations.
              */
             gaps: string[];
             /**
@@ -130,8 +149,8 @@ export interface components {
             summary: string;
         };
         /**
-         * @description One finding of the advice on resources, for example that a task reserves more memory than it
-         *     uses.
+         * @description One finding in a report of advice on resources. From measured usage, orch recommends how much
+         *     CPU and memory jobs should reserve. For example, a task may reserve more memory than it uses.
          */
         AdviceRow: {
             /**
@@ -147,8 +166,8 @@ export interface components {
             days: number;
             /**
              * Format: double
-             * @description The forecast number of days until the task's memory limit, the project's quota or the
-             *     cluster's capacity is reached.
+             * @description The predicted number of days until a limit is reached. Depending on the finding, that limit
+             *     is the task's memory limit, the project's quota or the cluster's capacity.
              */
             days_left?: number | null;
             /**
@@ -168,8 +187,9 @@ export interface components {
             message: string;
             /**
              * Format: double
-             * @description The money that following the advice would save in 30 days, over all replicas of the job. For
-             *     an idle job, this is what stopping the job would save.
+             * @description The money that you would save in 30 days if you followed the advice, summed over all
+             *     replicas of the job. For an idle job, this is the money that you would save if you stopped
+             *     the job.
              */
             monthly_saving?: number | null;
             /** @description The project that the finding is about. Null if it is about the whole cluster. */
@@ -189,7 +209,10 @@ export interface components {
              */
             windows?: number | null;
         };
-        /** @description The advised change of one job. */
+        /**
+         * @description A recommended change of one job's CPU and memory, in a report of advice on resources. From
+         *     measured usage, orch recommends how much CPU and memory jobs should reserve.
+         */
         AdvisedChange: {
             /** @description The job's name. */
             job: string;
@@ -199,14 +222,14 @@ export interface components {
             request: components["schemas"]["ResizeRequest"];
         };
         /**
-         * @description An alert, raised by one of orch's built-in rules or by a rule in a Prometheus rule file. The
-         *     test of a rule file, which evaluates its rules against past metrics, returns such rows too.
+         * @description An alert, as the API returns it. Alerts are raised by orch's built-in rules, or by rules in
+         *     Prometheus rule files. A test of a rule file against past metrics returns such rows too.
          */
         AlertRow: {
             /** @description The time since which the alert's condition holds. */
             active_since: components["schemas"]["Time"];
             /**
-             * @description The alert's annotations, as of its last change of state. For a built-in rule, the
+             * @description The annotations that the alert had when its state last changed. For a built-in rule, the
              *     annotations `action` and `command` say what to do about the alert.
              */
             annotations: {
@@ -230,7 +253,8 @@ export interface components {
             severity: string;
             /**
              * Format: int64
-             * @description The ID of the silence that mutes the alert's notifications, if there is one.
+             * @description The ID of the silence that matches the alert, if there is one. A silence mutes the
+             *     notifications of matching alerts for some time.
              */
             silence?: number | null;
             /**
@@ -239,11 +263,15 @@ export interface components {
              */
             state: components["schemas"]["AlertState"];
             /**
-             * @description A short text about the alert: the first of its annotations `summary`, `description` and
-             *     `message` that exists. If it has none of them, its labels as text.
+             * @description A short text about the alert. It is taken from the annotation `summary`, `description` or
+             *     `message`, in this order of preference. Without these annotations, it lists the alert's
+             *     labels.
              */
             summary: string;
-            /** @description The reason why the alert's notifications are held back; empty if they are not. */
+            /**
+             * @description The reason why no notifications are sent for the alert at present, for example that the
+             *     alert is silenced. Empty if nothing holds the notifications back.
+             */
             suppressed: string;
             /**
              * @description The value of the rule's PromQL expression at the alert's last change of state. Empty for a
@@ -251,7 +279,10 @@ export interface components {
              */
             value: string;
         };
-        /** @description A rule that is built into orch, or an alerting or recording rule from a Prometheus rule file. */
+        /**
+         * @description A rule in the list of alert rules. It is either built into orch, or an alerting or recording
+         *     rule from a Prometheus rule file.
+         */
         AlertRuleRow: {
             /**
              * Format: int64
@@ -264,7 +295,7 @@ export interface components {
             file: string;
             /** @description How long the rule's condition must hold before its alert fires, for example `5m`. */
             for: string;
-            /** @description The rule's group; empty for a built-in rule. */
+            /** @description The name of the rule's group in its Prometheus rule file. Empty for a built-in rule. */
             group: string;
             /** @description The rule's health: `ok`, `err`, or `unknown` before its first evaluation. */
             health: string;
@@ -272,14 +303,17 @@ export interface components {
             labels: {
                 [key: string]: string;
             };
-            /** @description The reason why the rule fails; empty if it does not. */
+            /** @description The reason why the evaluation of the rule fails. Empty if it does not fail. */
             last_error: string;
             /**
              * @description The name of the alerts that the rule raises. For a recording rule, the name of the metric
              *     series that it records.
              */
             name: string;
-            /** @description The project of the rule's file; null for the cluster's rules and built-in ones. */
+            /**
+             * @description The project that owns the rule's file. Null if the file belongs to the whole cluster, or if
+             *     the rule is built into orch.
+             */
             project?: string | null;
             /** @description The rule's state. */
             state: components["schemas"]["AlertRuleState"];
@@ -287,40 +321,44 @@ export interface components {
             type: string;
         };
         /**
-         * @description The state of a rule. `inactive`: it has no alerts. `pending`: it has alerts, but none fires
-         *     yet. `firing`: one of its alerts fires. `recording`: it is a recording rule, which raises no
-         *     alerts. `disabled`: it is a built-in rule that is switched off.
+         * @description The state of an alert rule or a Prometheus recording rule. `inactive`: the rule has no
+         *     alerts. `pending`: the rule has alerts, but none fires yet. `firing`: one of its alerts
+         *     fires. `recording`: the rule records a metric, and raises no alerts. `disabled`: the rule is
+         *     built in, and is switched off.
          * @enum {string}
          */
         AlertRuleState: "inactive" | "pending" | "firing" | "recording" | "disabled";
         /**
-         * @description The state of an alert. `pending`: its condition holds, but not yet for long enough to fire.
-         *     `firing`: the condition has held for long enough. `resolved`: it has ended; this is reported
-         *     only when a rule file is tested against past metrics.
+         * @description The state of an alert. `pending`: the alert's condition holds, but not yet for long enough
+         *     to fire. `firing`: the condition has held for long enough. `resolved`: the alert has ended.
+         *     This last state is reported only when a rule file is tested against past metrics.
          * @enum {string}
          */
         AlertState: "pending" | "firing" | "resolved";
         /**
-         * @description An allocation: one placement of a job's replica on a node. A replica that has no node yet also
-         *     gets a row, without an ID and a node.
+         * @description A row in a list of allocations. An allocation is one placement of a job's replica on a node. A
+         *     replica that has no node yet also gets a row, without an ID and a node.
          */
         AllocationRow: {
             /** @description The node's address, at which the allocation's ports are published. */
             address?: string | null;
             /**
-             * @description The Mesos task ID of the container, if Mesos started it and orch adopted it while it was
-             *     running.
+             * @description The ID that the allocation's container had as a task in Mesos. Present only for an adopted
+             *     container, which Mesos started and orch then took over without a restart.
              */
             adopted_task_id?: string | null;
             /**
              * @description The latest results of the allocation's health and readiness checks. Empty if the job has no
-             *     checks, or if they have no results yet.
+             *     checks, or if the checks have no results yet.
              */
             checks?: components["schemas"]["CheckRow"][];
             /** @description The container ID of the allocation's first task, or `pid:N` for a process. */
             container_id?: string | null;
             created_at?: components["schemas"]["Time"] | null;
-            /** @description Whether the allocation has failed and will not be rescheduled. */
+            /**
+             * @description Whether orch has given up on the replica: this allocation has failed, and orch will not try
+             *     to place the replica again.
+             */
             gave_up?: boolean;
             /** @description The allocation's health: `healthy`, `unhealthy` or `unknown`. */
             health: string;
@@ -333,13 +371,20 @@ export interface components {
             index: number;
             /** @description The job's name in its project. */
             job: string;
-            /** @description The allocation's task ID, if a Mesos framework has launched it. */
+            /**
+             * @description The allocation's Mesos task ID. Present only if a Mesos framework has launched the
+             *     allocation.
+             */
             mesos_task_id?: string | null;
-            /** @description The allocation's current activity or error, or why it is not placed; may be empty. */
+            /**
+             * @description The allocation's current activity or error, in words. If the replica has no node yet, the
+             *     text says why. May be empty.
+             */
             message: string;
             /**
-             * @description The reason why the replica is being moved to another node. This allocation runs until its
-             *     replacement there is ready. Absent if the replica is not being moved.
+             * @description The reason why the replica is being moved to another node. This allocation keeps running
+             *     until the new allocation on the other node is ready. Absent if the replica is not being
+             *     moved.
              */
             moving?: string | null;
             /**
@@ -350,15 +395,16 @@ export interface components {
             /** @description The node; absent if the replica is not placed. */
             node?: string | null;
             /**
-             * @description For each port that is reached at an address other than the node's, that address, by port
-             *     name.
+             * @description The addresses of those ports that are not reached at the node's address. Each key is a
+             *     port's name, and its value is the address at which that port is reached.
              */
             port_addresses?: {
                 [key: string]: string;
             };
             /**
-             * @description The host port of each port that the job file names, by port name. If the allocation is only
-             *     on cluster networks (overlay networks across nodes), these are the ports in the container.
+             * @description The port numbers at which the allocation is reached, by the port's name in the job file.
+             *     Usually these are ports of the node. If the allocation is attached only to cluster networks
+             *     (overlay networks across nodes), the numbers are those of the ports inside the container.
              */
             ports: {
                 [key: string]: number;
@@ -367,13 +413,16 @@ export interface components {
             project: string;
             /** @description Whether the allocation receives traffic. */
             ready?: boolean;
-            /** @description A stable, machine-readable code for the text in `message`, if there is one. */
+            /**
+             * @description A stable, machine-readable code for the allocation's current activity or error, or for why
+             *     it is not placed. The field `message` says the same in words. Not every message has a code.
+             */
             reason_code?: string | null;
             /**
              * Format: int32
-             * @description How often the replica was restarted or rescheduled in this version of the job, counted over
-             *     this allocation and its earlier ones. Absent if that equals `restarts`, which counts only
-             *     this allocation, or if the allocation has ended.
+             * @description How often the replica was restarted or rescheduled while it ran this version of the job. The
+             *     count includes the replica's earlier allocations. Absent if the count equals this
+             *     allocation's own number of restarts, or if this allocation has ended.
              */
             replica_restarts?: number | null;
             /**
@@ -391,21 +440,26 @@ export interface components {
             version: number;
         };
         /**
-         * @description The state of an allocation. `pending`: its node has not reported on it yet, or it has no
-         *     node. `starting`: its tasks are being started, or wait for a restart. `running`: all its
-         *     tasks run. `stopping`, `stopped`: it was asked to stop, and is still running or has ended.
-         *     `complete`: all tasks of a batch job's replica exited with code 0. `failed`: its restart
-         *     attempts are used up. `lost`: its node is lost.
+         * @description The state of an allocation. `pending`: the replica has no node yet, or the node has not yet
+         *     reported on the allocation. `starting`: the tasks are being started, or wait for a restart.
+         *     `running`: all tasks run. `stopping`: the allocation was asked to stop, but still runs.
+         *     `stopped`: the allocation was asked to stop, and has ended. `complete`: all tasks of a batch
+         *     job's replica exited with code 0. `failed`: the allocation has used up its restart attempts.
+         *     `lost`: the allocation's node is lost.
          * @enum {string}
          */
         AllocationState: "pending" | "starting" | "running" | "stopping" | "stopped" | "complete" | "failed" | "lost";
-        /** @description The details of an allocation. */
+        /**
+         * @description The response with the details of one allocation. An allocation is one placement of a job's
+         *     replica on a node.
+         */
         AllocationStatus: components["schemas"]["AllocationRow"] & {
             /** @description The time of the last change of the allocation's state. */
             changed_at: components["schemas"]["Time"];
             /**
              * Format: int32
-             * @description The number of consecutive failed allocations of the same replica before this one.
+             * @description How many allocations of the same replica have failed in a row, directly before this
+             *     allocation.
              */
             failures: number;
             /** @description The device numbers of the node's GPUs that are assigned to the allocation. */
@@ -414,7 +468,7 @@ export interface components {
             health_since: components["schemas"]["Time"];
             /** @description The allocation's history, oldest first. */
             notes: components["schemas"]["NoteRow"][];
-            /** @description The allocation that this one replaced. */
+            /** @description The ID of the replica's earlier allocation, which this allocation replaced. */
             previous?: string | null;
             /** @description The resources that the allocation reserves on its node. */
             reserved: components["schemas"]["Resources"];
@@ -423,7 +477,7 @@ export interface components {
             /** @description The allocation's tasks, in the order of the job file. */
             tasks: components["schemas"]["TaskRow"][];
         };
-        /** @description The resource usage of a replica. */
+        /** @description The CPU and memory usage of one replica, in a response. */
         AllocationUse: {
             /**
              * Format: double
@@ -441,7 +495,7 @@ export interface components {
              */
             cpu_reserved: number;
             history?: components["schemas"]["UsageHistory"] | null;
-            /** @description The allocation. */
+            /** @description The ID of the replica's allocation, such as `a17`. */
             id: string;
             /**
              * Format: int32
@@ -472,19 +526,24 @@ export interface components {
             /** @description The replica's state, as in the list of allocations. */
             state: components["schemas"]["AllocationState"];
         };
-        /** @description Cores, bytes or a count: a number, or a text as in job files, for example `8Gi`. */
+        /**
+         * @description An amount of a resource, in a request to create or change a project. It is either a number of
+         *     cores, bytes or items, or a text as in job files, for example `8Gi`.
+         */
         Amount: number | string;
         /**
-         * @description The anomalies that the cluster still stores. An anomaly is a period in which a metric of a
-         *     service was outside its expected range.
+         * @description The response that lists the anomalies which the cluster still stores. An anomaly is a period in
+         *     which a metric of a service was outside its expected range.
          */
         AnomalyList: {
             /** @description The anomalies, newest first. */
             items: components["schemas"]["AnomalyRow"][];
         };
         /**
-         * @description An anomaly: a period in which a metric of a service was outside its expected range. That range
-         *     comes from the service's own past, or, for one replica, from the service's other replicas.
+         * @description An anomaly, as the API returns it. An anomaly is a period in which a metric of a service was
+         *     outside its expected range. For a whole service, the expected range is computed from the
+         *     service's past measurements. For a single replica, the range is computed from the measurements
+         *     of the service's other replicas.
          */
         AnomalyRow: {
             ended_at?: components["schemas"]["Time"] | null;
@@ -498,7 +557,7 @@ export interface components {
              * @description The lowest value that was expected when the anomaly was detected.
              */
             expected_low: number;
-            /** @description Whether the measured `value` and the expected range are averages over an hour. */
+            /** @description Whether the measured value and the expected range are averages over an hour. */
             hourly_average: boolean;
             /** @description The job's name in its project. */
             job: string;
@@ -507,7 +566,7 @@ export interface components {
             /**
              * Format: int32
              * @description The number of the replica whose metric differs from that of the other replicas. Absent if
-             *     the service as a whole differs from its own past.
+             *     the anomaly concerns the whole service, whose metric differs from its past values.
              */
             replica?: number | null;
             /**
@@ -528,10 +587,10 @@ export interface components {
              */
             value: number;
         };
-        /** @description A caller without a token. */
+        /** @description A client that has called orch's Marathon-compatible API without a token. */
         AnonymousCaller: {
             /**
-             * @description The time of the caller's last recorded request. Only one request of a caller is recorded
+             * @description The time of the caller's last recorded request. orch records at most one request per caller
              *     every ten minutes.
              */
             at: components["schemas"]["Time"];
@@ -539,10 +598,16 @@ export interface components {
             from: string;
             /** @description The method and path of the caller's last recorded request. */
             request: string;
-            /** @description The role with which the caller's request was served. Absent if the request was refused. */
+            /**
+             * @description The role (a named set of permissions) that orch granted to the caller for its last recorded
+             *     request. Absent if the request was refused.
+             */
             role?: string | null;
         };
-        /** @description A request to answer a gate: a step in a workflow's run that waits for an approval or a signal. */
+        /**
+         * @description A request to approve, reject or answer a waiting step in a run of a workflow. Such a step waits
+         *     for an approval, a signal or the answer to a question.
+         */
         AnswerRequest: {
             /** @description The values that the waiting step asks for, by name. */
             answers?: Record<string, never>;
@@ -552,11 +617,15 @@ export interface components {
             yes: boolean;
         };
         /**
-         * @description The type of the value that answers a question.
+         * @description The type of value that is expected as the answer to a question. A running step of a workflow
+         *     can ask such a question.
          * @enum {string}
          */
         AnswerType: "string" | "number" | "boolean" | "json";
-        /** @description A file that a step of a workflow has stored as an artifact. */
+        /**
+         * @description One file in the list of the artifacts of a workflow's run. Artifacts are the files that a step
+         *     has stored.
+         */
         ArtifactFile: {
             /** @description The target of a symbolic link. */
             link_target?: string | null;
@@ -569,30 +638,33 @@ export interface components {
             size: number;
         };
         /**
-         * @description The artifacts of one step of a workflow's run: the files that the step has stored. A step with a
-         *     `matrix` runs once for each combination of values, called a cell, and each cell has its own set
-         *     of artifacts.
+         * @description One entry in the list of the artifacts of a workflow's run. The entry has the artifacts of one
+         *     step. Artifacts are the files that a step has stored. A step with a `matrix` runs once for each
+         *     combination of values. Each combination is called a cell, and has its own set of artifacts.
          */
         ArtifactSet: {
             /**
              * Format: int32
-             * @description The number of the cell (one combination of the step's `matrix` values), from 0. Absent if
-             *     the step has no matrix.
+             * @description The number of the cell that stored the files, from 0. A cell is one combination of the
+             *     step's `matrix` values. Absent if the step has no matrix.
              */
             cell?: number | null;
-            /** @description The reason why the files can't be listed: they are lost, or their servers are unreachable. */
+            /**
+             * @description The reason why the files can't be listed. Either the files are lost, or the servers that
+             *     store them are unreachable.
+             */
             error?: string | null;
             /** @description The stored files and symbolic links, by path. */
             files: components["schemas"]["ArtifactFile"][];
             /** @description The step. */
             step: string;
             /**
-             * @description Whether there are more files than `files` lists. A download of the artifacts as a tar
-             *     archive has all of them.
+             * @description Whether this entry lists only some of the step's files. To get all files, download the
+             *     artifacts as a tar archive.
              */
             truncated: boolean;
         };
-        /** @description Something that needs attention. */
+        /** @description A problem that needs an operator's attention, on the web console's overview page. */
         Attention: {
             /** @description The kind of object that needs attention. */
             kind: components["schemas"]["AttentionKind"];
@@ -610,13 +682,14 @@ export interface components {
             urgency: string;
         };
         /**
-         * @description The kind of object that needs attention.
+         * @description The kind of object that has a problem, in the web console's list of problems that need
+         *     attention.
          * @enum {string}
          */
         AttentionKind: "job" | "run" | "node" | "server" | "zookeeper";
         /**
-         * @description A row of a server's audit log. Most rows record a request: its caller, what it asked for, and
-         *     its outcome. Each row has a hash that chains it to the previous row.
+         * @description A row of a server's audit log, as the API returns it. Most rows record a request: its caller,
+         *     what it asked for, and its outcome. Each row has a hash that chains it to the previous row.
          */
         AuditRow: {
             /** @description When the request was answered. */
@@ -625,14 +698,15 @@ export interface components {
             code?: string | null;
             /**
              * Format: int64
-             * @description If this row summarizes several refused requests or lost rows, their number. Absent if the
-             *     row stands for only one.
+             * @description One row can summarize several refused requests, or report that several rows of the audit log
+             *     were lost. In such a row, this is the number of those requests or lost rows. Absent if the
+             *     number is 1.
              */
             count?: number | null;
             /**
-             * @description What the request changed or tried to change, as named values: for example the `role`,
-             *     `subject` and `project` of a role binding. This never includes the value of a secret or
-             *     variable.
+             * @description What the request changed or tried to change, as named values. For example, a request that
+             *     grants a role has the values `role`, `subject` (who gets the role) and `project`. The value
+             *     of a secret or variable is never included.
              */
             details?: {
                 [key: string]: unknown;
@@ -640,15 +714,17 @@ export interface components {
             /** @description The address that the request came from. */
             from?: string | null;
             /**
-             * @description The SHA-256 digest that chains the rows, so that changes to the log can be detected. It
-             *     covers the previous row's hash, and this row's text up to this field.
+             * @description The SHA-256 digest that chains the rows, so that changes to the log can be detected. The
+             *     digest is computed from the previous row's hash, and from the text of this row that precedes
+             *     this field.
              */
             hash?: string;
             /**
              * Format: int64
-             * @description The index that identifies the change. For a write of a variable, it is the index of that
-             *     write. For a server, agent or proxy that joins, it is the index of its admission. Otherwise
-             *     it is the index of the last Raft log entry that the request wrote.
+             * @description The sequence number of the change that the request made to the cluster's state. Usually this
+             *     is the index of the last Raft log entry that the request wrote. If the request wrote a
+             *     variable, the number is the index of that write. If the request added a server, agent or
+             *     proxy to the cluster, the number is the index of that admission.
              */
             index?: number | null;
             /** @description The jobs that the request changed, with their new versions. */
@@ -660,11 +736,12 @@ export interface components {
              */
             keeps?: number | null;
             /**
-             * @description The kind of the row. `request` records a request to the REST API, and `call` a gRPC call by
-             *     a server, agent or proxy. The others are about the log itself: `file` begins each log file,
-             *     `torn` follows a row that was being written when the server was killed, `lost` follows rows
-             *     that could not be written or were cut off, and `altered` reports that another program has
-             *     moved, removed or changed a log file.
+             * @description The kind of the row. `request` records a request to the REST API. `call` records a gRPC call
+             *     by a server, agent or proxy. The other kinds are about the audit log itself. `file` begins
+             *     each log file. `torn` reports that the previous row is incomplete, because the server was
+             *     killed while writing that row. `lost` reports that rows are missing, because they could not
+             *     be written or were cut off from the log. `altered` reports that another program has moved,
+             *     removed or changed a log file.
              */
             kind: components["schemas"]["AuditRowKind"];
             /** @description The reason why the request was refused. */
@@ -688,12 +765,15 @@ export interface components {
              */
             status?: number | null;
             until?: components["schemas"]["Time"] | null;
-            /** @description Method and path with its query, or the gRPC method. Values that could be secret are left out. */
+            /**
+             * @description The request's HTTP method, path and query string. For a gRPC call, this is the gRPC method.
+             *     Values that could be secret are left out.
+             */
             what?: string;
             /**
-             * @description The caller: the name of its API token, `everybody` for a request without a token, or a
-             *     server, agent or proxy, for example `agent n1`. Absent if no valid token or certificate was
-             *     shown.
+             * @description The name of the caller. Usually this is the name of the caller's API token. It is
+             *     `everybody` for a request without a token. If the caller is a server, agent or proxy, it is
+             *     for example `agent n1`. Absent if the caller showed no valid token or certificate.
              */
             who?: string | null;
         };
@@ -705,7 +785,7 @@ export interface components {
          * @enum {string}
          */
         AuditRowKind: "request" | "call" | "file" | "torn" | "lost" | "altered";
-        /** @description A job that a request has changed. */
+        /** @description A job that a request has changed, in the audit log's row for that request. */
         AuditedJob: {
             /** @description The job's name. */
             job: string;
@@ -717,7 +797,10 @@ export interface components {
              */
             version: number;
         };
-        /** @description A certificate authority of the cluster. */
+        /**
+         * @description A certificate authority of the cluster, as the API returns it. It issues the certificates with
+         *     which servers, agents and proxies authenticate to each other.
+         */
         AuthorityRow: {
             /** @description The authority's certificate in PEM format. */
             certificate: string;
@@ -729,22 +812,28 @@ export interface components {
             signs: boolean;
             trusted_until?: components["schemas"]["Time"] | null;
         };
-        /** @description The autoscaler's last decision about the number of replicas of a service. */
+        /**
+         * @description The autoscaler's last decision about how many replicas a service should have. The decision is
+         *     part of the service's status.
+         */
         AutoscaleStatus: {
             /**
-             * @description What has set the number of replicas: `submitted` (the job's submission), `load` (measured
-             *     load), `minimum` (the service's minimum), `schedule` (its scaling schedule), `forecast`
-             *     (predicted load), `idle` (it had no requests), `requested` (it had requests), `pinned` (a
-             *     number was fixed by hand), `unpinned` (that has ended) or `stabilizing` (the autoscaler is
-             *     waiting before it scales down).
+             * @description The reason for the current number of replicas. `submitted`: the number was set when the job
+             *     was submitted. `load`: the measured load needs this number. `minimum`: the number is the
+             *     service's minimum. `schedule`: the service's scaling schedule sets this number. `forecast`:
+             *     the predicted load needs this number. `idle`: the service had no requests, and needs no
+             *     replica. `requested`: the service had requests, and needs at least one replica. `pinned`: an
+             *     operator has fixed the number temporarily. `unpinned`: the period for which an operator
+             *     fixed the number has ended. `stabilizing`: the autoscaler is waiting before it scales down.
              */
             cause: string;
             /** @description The time when the decision was made. */
             decided_at: components["schemas"]["Time"];
             /**
-             * @description What keeps the service from the number of replicas that it needs: `max` (its maximum),
-             *     `quota` (its project's quota), `unplaced` (replicas find no node) or `no_measurements` (it
-             *     is not scaled down while metrics are missing).
+             * @description The reason why the service does not get the number of replicas that it needs. `max`: the
+             *     service has reached its maximum number of replicas. `quota`: the project's quota allows no
+             *     more replicas. `unplaced`: no node was found for some replicas. `no_measurements`: metrics
+             *     are missing, so the service is not scaled down.
              */
             held_back_by?: string | null;
             /**
@@ -765,13 +854,14 @@ export interface components {
             sentence: string;
         };
         /**
-         * @description The state of a backfill, which runs a workflow for the past times of its schedule.
+         * @description The state of a backfill. A backfill runs a scheduled workflow for a past period, once for
+         *     each scheduled time in that period.
          * @enum {string}
          */
         BackfillState: "running" | "succeeded" | "failed" | "cancelled";
         /**
-         * @description The progress of a backfill, which runs a scheduled workflow once for each time that its schedule
-         *     has in a past period.
+         * @description The progress of a backfill, as the API returns it. A backfill runs a scheduled workflow for a
+         *     past period, once for each scheduled time in that period.
          */
         BackfillStatus: {
             /**
@@ -788,7 +878,7 @@ export interface components {
             message: string;
             /**
              * Format: int32
-             * @description The backfill's number among those of its workflow, from 1.
+             * @description The backfill's number. Each workflow numbers its backfills, starting at 1.
              */
             number: number;
             /** @description The backfill's state. */
@@ -805,8 +895,8 @@ export interface components {
             total: number;
         };
         /**
-         * @description A volume that a backup read without pausing its job. Its snapshot may be inconsistent, because
-         *     files may have changed while they were read.
+         * @description A volume that a backup saved while the job that uses the volume kept running. The volume's
+         *     snapshot may be inconsistent, because files may have changed during the backup.
          */
         BackupChangedRow: {
             /**
@@ -823,8 +913,9 @@ export interface components {
             volume: string;
         };
         /**
-         * @description A volume in which a backup has found much less data than before, which suggests a loss of data.
-         *     The last snapshot that has all the data does not expire, so that it can be restored.
+         * @description A volume that seems to have lost data, in the status of a backup. The backup has found much less
+         *     data in the volume than before. The last snapshot from before the loss does not expire, so you
+         *     can use that snapshot to restore the volume.
          */
         BackupLossRow: {
             /**
@@ -834,19 +925,22 @@ export interface components {
             bytes_after: number;
             /**
              * Format: int64
-             * @description The volume's size in the last snapshot that has all of its data, in bytes.
+             * @description The volume's size in bytes, in the last snapshot from before the loss of data.
              */
             bytes_before: number;
             /** @description The node that last saved the volume. */
             node: string;
             /** @description The ID of the last snapshot that has all of the volume's data, from before the loss. */
             snapshot: string;
-            /** @description The time of the last snapshot that has all of the volume's data. */
+            /** @description The time of the last snapshot from before the loss of data. */
             snapshot_at: components["schemas"]["Time"];
             /** @description The volume's name in the container engine, such as Docker. */
             volume: string;
         };
-        /** @description The expired snapshots that a run has removed. */
+        /**
+         * @description A summary of the expired snapshots that one run of a backup has removed from the backup's
+         *     repository.
+         */
         BackupRemovedRow: {
             /**
              * Format: int64
@@ -858,14 +952,20 @@ export interface components {
             /** @description The time when the oldest of the removed snapshots was taken. */
             oldest_at: components["schemas"]["Time"];
         };
-        /** @description A restore from a backup that has begun. */
+        /**
+         * @description The response to a request to restore a volume from a backup without waiting. The restore has
+         *     begun, and continues in the background.
+         */
         BackupRestoreStarted: components["schemas"]["OperationRow"] & {
             /** @description The snapshot that the volume's contents come from. */
             snapshot: components["schemas"]["BackupSnapshotRow"];
             /** @description A description of the volume as it will be if the restore succeeds. */
             volume: components["schemas"]["VolumeRestored"];
         };
-        /** @description The outcome of restoring a volume from a backup. */
+        /**
+         * @description The response to a request to restore a volume from a backup. It is returned once the volume is
+         *     restored.
+         */
         BackupRestored: {
             /** @description The snapshot that the volume's contents come from. */
             snapshot: components["schemas"]["BackupSnapshotRow"];
@@ -880,28 +980,31 @@ export interface components {
              *     if the volume was restored completely.
              */
             unread_count?: number | null;
-            /** @description The volume. */
+            /** @description The restored volume. */
             volume: components["schemas"]["VolumeRestored"];
         };
         /**
-         * @description A backup: a schedule that saves volumes, or the cluster's state, as snapshots in a restic
-         *     repository. Each execution is called a run.
+         * @description The status of a backup, as the API returns it. A backup saves volumes, or the cluster's state,
+         *     on a schedule. It stores them as snapshots in a restic repository. Each execution is called a
+         *     run.
          */
         BackupRow: {
             /**
-             * @description The backup's author: the last caller that created or replaced the backup and gave the
-             *     repository's password. Not set if that caller is unknown.
+             * @description The backup's author. A caller becomes the author by giving the repository's password in a
+             *     request that creates or replaces the backup. Not set if the author is unknown.
              */
             author?: string | null;
             /**
-             * @description The warnings that another cluster writes to the same repository, or that old snapshots are
-             *     kept until an operator accepts their expiry. Each is in `warnings` too.
+             * @description Warnings about the removal of old snapshots. For example, another cluster may write to the
+             *     same repository. Or old snapshots may be kept until an operator confirms their removal. The
+             *     backup's general list `warnings` includes these warnings too.
              */
             expiry_warnings?: string[];
             last_success_at?: components["schemas"]["Time"] | null;
             /**
-             * @description The volumes in which a run has found much less data than in earlier snapshots, which
-             *     suggests a loss of data. Each also has a message in `warnings`.
+             * @description The volumes that seem to have lost data. In each of these volumes, a run of the backup has
+             *     found much less data than earlier snapshots have. The backup's list `warnings` also reports
+             *     each such volume in words.
              */
             losses?: components["schemas"]["BackupLossRow"][];
             /** @description The backup's current problem; may be empty. */
@@ -922,14 +1025,17 @@ export interface components {
             /** @description The backup's state; `pending` before its first run. */
             status: components["schemas"]["BackupState"];
             /**
-             * @description The volumes that the backup saves, with one row for each node that has data of a volume. The
-             *     row that was last saved longest ago comes first.
+             * @description The volumes that the backup saves. A volume has one row for each node that holds data of the
+             *     volume. The row whose data was saved longest ago comes first.
              */
             volumes: components["schemas"]["BackupVolumeRow"][];
             /** @description Warnings about what the backup does not protect. */
             warnings: string[];
         };
-        /** @description A run of a backup: one execution, which saves volumes or the cluster's state as snapshots. */
+        /**
+         * @description One run of a backup, in the backup's status. A run is one execution, which saves volumes or the
+         *     cluster's state as snapshots.
+         */
         BackupRunRow: {
             /**
              * Format: int64
@@ -937,13 +1043,13 @@ export interface components {
              */
             bytes: number;
             /**
-             * @description The volumes that were read without pausing their jobs, and whose snapshots may be
-             *     inconsistent because files changed meanwhile. If there are many, only the first ones are
-             *     listed.
+             * @description The volumes whose snapshots may be inconsistent. The jobs that use these volumes were not
+             *     paused, so files may have changed during the backup. If there are many such volumes, only
+             *     the first ones are listed.
              */
             changed?: components["schemas"]["BackupChangedRow"][];
             ended_at?: components["schemas"]["Time"] | null;
-            /** @description The run's first errors. */
+            /** @description The errors that occurred in the run. If there are many, only the first ones are listed. */
             errors: string[];
             /**
              * Format: int64
@@ -952,7 +1058,8 @@ export interface components {
             id: number;
             /**
              * Format: int64
-             * @description The longest time for which the run paused a job to copy its volumes, in milliseconds.
+             * @description The run's longest pause of a job, in milliseconds. A backup pauses a job while the job's
+             *     volumes are copied.
              */
             pause_ms: number;
             removed?: components["schemas"]["BackupRemovedRow"] | null;
@@ -979,14 +1086,15 @@ export interface components {
             warning?: string | null;
         };
         /**
-         * @description The state of one run of a backup.
+         * @description The state of one run of a backup. A run is one execution, which saves volumes or the
+         *     cluster's state as snapshots.
          * @enum {string}
          */
         BackupRunState: "running" | "succeeded" | "failed";
         /**
-         * @description The settings of a backup: a schedule that saves volumes, or the cluster's state, as snapshots in
-         *     a restic repository. Each execution is called a run. Settings that are left out get their
-         *     defaults.
+         * @description The settings of a backup, in requests and responses. A backup saves volumes, or the cluster's
+         *     state, on a schedule. It stores them as snapshots in a restic repository. Each execution is
+         *     called a run. Settings that are left out get their defaults.
          */
         BackupSettings: {
             /**
@@ -995,26 +1103,29 @@ export interface components {
              */
             all_projects: boolean;
             /**
-             * @description Shell commands by job name, for example to dump a database. Each command runs in every
-             *     replica of its job before the job's volumes are saved.
+             * @description Shell commands to run before volumes are saved, for example to dump a database. Each key is
+             *     the name of a job. The value is the command, which runs in every replica of that job before
+             *     the job's volumes are saved.
              * @default {}
              */
             before: {
                 [key: string]: string;
             };
             /**
-             * @description How long each shell command in `before` may run [default: the `timeout` of the whole run].
+             * @description The time limit for each shell command that runs before volumes are saved, such as a database
+             *     dump. The setting `before` lists those commands [default: the time limit of the whole run].
              * @default null
              */
             before_timeout: string | null;
             /**
-             * @description Whether the backup saves the cluster's state and its keyring (the keys that encrypt secrets)
-             *     instead of volumes.
+             * @description Whether the backup saves the cluster's state instead of volumes. Such a backup also saves
+             *     the keyring, which holds the keys that encrypt secrets.
              * @default false
              */
             cluster: boolean;
             /**
-             * @description The times of runs as a cron pattern, instead of `every`.
+             * @description The times at which the backup runs, as a cron pattern. This is an alternative to a fixed
+             *     interval in `every`.
              * @default null
              */
             cron: string | null;
@@ -1041,41 +1152,48 @@ export interface components {
             keep_last: number | null;
             /**
              * Format: int32
-             * @description Keep the last snapshot of each month, for this many of the latest months that have a
-             *     snapshot. Needs log format 5, which a cluster uses once all its servers support it.
+             * @description The number of monthly snapshots to keep. A monthly snapshot is the last snapshot of a month.
+             *     The newest ones are kept, and months without a snapshot don't count. This setting needs the
+             *     cluster's storage format 5. A cluster has that format once all its servers run release 0.5
+             *     or later.
              * @default null
              */
             keep_monthly: number | null;
             /**
              * Format: int32
-             * @description Keep the last snapshot of each week, for this many of the latest weeks that have a snapshot.
-             *     Needs log format 5, which a cluster uses once all its servers support it.
+             * @description The number of weekly snapshots to keep. A weekly snapshot is the last snapshot of a week.
+             *     The newest ones are kept, and weeks without a snapshot don't count. This setting needs the
+             *     cluster's storage format 5. A cluster has that format once all its servers run release 0.5
+             *     or later.
              * @default null
              */
             keep_weekly: number | null;
             /**
              * Format: int32
-             * @description Keep the last snapshot of each year, for this many of the latest years that have a snapshot.
-             *     Needs log format 5, which a cluster uses once all its servers support it.
+             * @description The number of yearly snapshots to keep. A yearly snapshot is the last snapshot of a year.
+             *     The newest ones are kept, and years without a snapshot don't count. This setting needs the
+             *     cluster's storage format 5. A cluster has that format once all its servers run release 0.5
+             *     or later.
              * @default null
              */
             keep_yearly: number | null;
             /**
-             * @description Whether to read all volumes directly while their jobs keep running. Otherwise each volume is
-             *     first copied on its node, and its job is paused briefly so that the copy is consistent.
+             * @description Whether to save all volumes without pausing the jobs that use them. If false, each volume is
+             *     first copied on its node. The job that uses the volume is then paused briefly, so that the
+             *     copy is consistent.
              * @default false
              */
             live: boolean;
             /**
-             * @description The volumes to read directly while their jobs keep running, without a pause. Each gets a
-             *     snapshot of its own. If the backup saves the volumes of all projects, a name can be
-             *     `PROJECT/NAME`.
+             * @description The names of volumes to save without pausing the jobs that use them. Each of these volumes
+             *     gets a separate snapshot. If the backup saves the volumes of all projects, a name can have
+             *     the form `PROJECT/NAME`.
              * @default []
              */
             live_volumes: string[];
             /**
-             * @description How long a job may be paused while its volumes are copied. After that, the job resumes and
-             *     the run fails [default: 30s].
+             * @description How long a job may be paused while its volumes are copied. If copying takes longer, the job
+             *     resumes, and the backup's run fails [default: 30s].
              * @default null
              */
             max_pause: string | null;
@@ -1097,8 +1215,9 @@ export interface components {
              */
             to: string;
             /**
-             * @description The names of the volumes to save [default: all named volumes except disposable ones, such as
-             *     caches that job files mark with `disposable: true`, and those of system jobs].
+             * @description The names of the volumes to save. By default, all named volumes are saved, with two
+             *     exceptions: the volumes of system jobs, and volumes that a job file marks with
+             *     `disposable: true`, such as caches.
              * @default []
              */
             volumes: string[];
@@ -1109,8 +1228,8 @@ export interface components {
             zone: string | null;
         };
         /**
-         * @description A snapshot in a backup's restic repository. It has either the cluster's state, or volumes of one
-         *     node as they were at one moment.
+         * @description One snapshot in a backup's restic repository. It holds either the cluster's state, or volumes of
+         *     one node as they were at one moment.
          */
         BackupSnapshotRow: {
             /** @description The time of the snapshot. The snapshot has all data that was written before this time. */
@@ -1128,8 +1247,9 @@ export interface components {
             /** @description The names of the volumes in the snapshot, or `cluster` if it has the cluster's state. */
             contents: string[];
             /**
-             * @description Whether the snapshot is of data that this cluster does not currently have: the volume's data
-             *     on that node has been reset or removed since, or the snapshot comes from another cluster.
+             * @description Whether the snapshot's original data is not in this cluster now. That is the case if another
+             *     cluster made the snapshot. It is also the case if the volume's data on the snapshot's node
+             *     was reset or removed after the snapshot was taken.
              */
             earlier: boolean;
             /** @description The node or server that the snapshot comes from. */
@@ -1137,8 +1257,9 @@ export interface components {
             /** @description The first digits of the snapshot's ID, as restic shows them. */
             id: string;
             /**
-             * @description Whether the snapshot may be inconsistent, because its job was not paused and files changed
-             *     while they were read. Agents older than 0.5.0 don't record that.
+             * @description Whether the snapshot may be inconsistent. True if files changed during the backup, because
+             *     the job that uses the files was not paused. Agents older than version 0.5.0 don't record
+             *     such changes.
              */
             may_be_torn?: boolean;
             /**
@@ -1147,7 +1268,10 @@ export interface components {
              */
             own?: boolean;
         };
-        /** @description The snapshots in a backup's repository. */
+        /**
+         * @description The response that lists the snapshots in a backup's restic repository. A snapshot holds the
+         *     saved data of volumes, or the cluster's saved state.
+         */
         BackupSnapshots: {
             /**
              * Format: int64
@@ -1158,17 +1282,19 @@ export interface components {
             items: components["schemas"]["BackupSnapshotRow"][];
         };
         /**
-         * @description The state of a scheduled backup. `pending`: it has not run yet. `running`: a run is in
-         *     progress. `succeeded`, `failed`: the outcome of its last run. `late`: a run is overdue.
-         *     `paused`: it waits for a run to be started by hand, so that you can restore from its
-         *     repository first. `suspended`: no run starts, because the caller that set up the backup has
-         *     lost its token or a required permission.
+         * @description The state of a scheduled backup. `pending`: the backup has not run yet. `running`: a run is
+         *     in progress. `succeeded`, `failed`: the outcome of the last run. `late`: a run is overdue.
+         *     `paused`: the backup waits until you start a run by hand, so that you can restore data
+         *     first. A new backup is paused if the repository already has snapshots under the backup's
+         *     name. A backup is also paused when a restore of the cluster's state brings the backup back.
+         *     `suspended`: no run starts, because whoever set up the backup no longer has a valid token or
+         *     a required permission.
          * @enum {string}
          */
         BackupState: "pending" | "running" | "paused" | "suspended" | "failed" | "late" | "succeeded";
         /**
-         * @description A volume that a backup saves. A named volume can have separate data on several nodes; its data
-         *     on one node is called a copy, and each copy has its own row.
+         * @description One copy of a volume, in the status of a backup that saves the volume. A named volume can have
+         *     separate data on several nodes. The volume's data on one node is called a copy.
          */
         BackupVolumeRow: {
             last_backup_at?: components["schemas"]["Time"] | null;
@@ -1177,20 +1303,25 @@ export interface components {
             /** @description The node that has this copy of the volume. */
             node: string;
             /**
-             * @description The name of the backup that last saved this copy of the volume, if that was another backup
-             *     than the one whose status lists this row.
+             * @description The name of another backup, if that other backup was the last to save this copy of the
+             *     volume. Otherwise not set.
              */
             saved_by?: string | null;
-            /** @description The copy's state, as in the list of volumes. */
+            /** @description The state of this copy of the volume. The list of volumes reports the same state. */
             status: components["schemas"]["VolumeCopyState"];
         };
-        /** @description The result of a request that changes a backup or starts a run of it. */
+        /**
+         * @description The response to a request that changes a backup or starts a run of the backup. A backup saves
+         *     volumes, or the cluster's state, on a schedule. It stores them as snapshots in a restic
+         *     repository.
+         */
         BackupWritten: {
             /**
              * Format: int64
-             * @description After a `PUT` of the backup, the number of existing snapshots that its new retention
-             *     settings would remove. They are kept until you start a run with `accept_expiry`. Absent if
-             *     the number is not known.
+             * @description The number of existing snapshots that would expire under the request's new settings for how
+             *     long snapshots are kept. These snapshots are not removed until you confirm the removal. To
+             *     confirm, start a run of the backup with the parameter `accept_expiry`. Set only in the
+             *     response to a `PUT` of the backup, and only if the number is known.
              */
             held_snapshots?: number | null;
             /**
@@ -1198,20 +1329,33 @@ export interface components {
              * @description The ID of the backup's run that the request has started, if it has started one.
              */
             run?: number | null;
-            /** @description After a `PUT` of the backup, warnings about its settings for how long snapshots are kept. */
+            /**
+             * @description Warnings about the backup's settings for how long snapshots are kept. Present only in the
+             *     response to a `PUT` of the backup.
+             */
             warnings?: string[];
         };
-        /** @description A role binding: it grants a role to one holder, in one project or in the whole cluster. */
+        /**
+         * @description A role binding, in a response. A binding grants the permissions of a role to one holder, in one
+         *     project or in the whole cluster.
+         */
         BindingRow: {
-            /** @description The only project where the binding counts; absent: the whole cluster. */
+            /**
+             * @description The project in which the binding grants the role. Absent if it grants the role in the whole
+             *     cluster.
+             */
             project?: string | null;
             /**
-             * @description The holder: `user:ISSUER/NAME`, `group:ISSUER/NAME`, `source:NAME`, `token:NAME` or
-             *     `job:NAME`.
+             * @description Who gets the role: `user:ISSUER/NAME`, `group:ISSUER/NAME`, `source:NAME`, `token:NAME` or
+             *     `job:NAME`. ISSUER is the name of an external identity provider. A source is a Git
+             *     repository that the cluster deploys from.
              */
             subject: string;
         };
-        /** @description Layers of images. */
+        /**
+         * @description A list of container image layers, used while an image is pushed to a project. The request lists
+         *     the layers of the image. The response lists the layers that still have to be uploaded.
+         */
         BlobList: {
             /**
              * @description The digest of each layer's uncompressed contents (its diff ID): `sha256:` and 64 hexadecimal
@@ -1220,11 +1364,12 @@ export interface components {
             digests: string[];
         };
         /**
-         * @description A job that keeps another job from starting until an operator acts. The other job depends on it,
-         *     directly or through further jobs.
+         * @description A job that keeps another job from starting until an operator acts. The blocking job is reported
+         *     in the status of the waiting job. The waiting job depends on the blocking job, directly or
+         *     through further jobs.
          */
         BlockingJob: {
-            /** @description Whether the job exists. */
+            /** @description Whether the blocking job exists. */
             exists: boolean;
             /** @description The name of the blocking job, in the form that the command `orch status` accepts. */
             job: string;
@@ -1232,8 +1377,9 @@ export interface components {
             message: string;
         };
         /**
-         * @description Whether a step of a workflow reused the cached result of an earlier run (a hit), or had to run
-         *     (a miss). A step with a `matrix` has this for each combination of its values.
+         * @description The result of looking up a workflow's step in the cache. On a hit, the step reuses the result of
+         *     an earlier run. On a miss, the step has to run. A step with a `matrix` runs once for each
+         *     combination of the matrix's values, and each combination has its own result.
          */
         CacheStatus: {
             /**
@@ -1249,7 +1395,10 @@ export interface components {
              */
             message: string;
         };
-        /** @description Whether the caller may do something. */
+        /**
+         * @description The response to a permission check. It says whether the caller may perform the action that the
+         *     request named.
+         */
         CanReply: {
             /** @description Whether the action is allowed. */
             allowed: boolean;
@@ -1258,18 +1407,22 @@ export interface components {
             /** @description The reason for the answer, in a sentence. */
             reason: string;
         };
-        /** @description The capacity of the cluster. */
+        /** @description The cluster's total, reserved and used resources, on the web console's overview page. */
         Capacity: {
             /** @description The resources that jobs have reserved. */
             reserved: components["schemas"]["Resources"];
             /** @description Total resources. */
             total: components["schemas"]["Resources"];
-            /** @description The measured resource usage of the hosts, including processes that orch does not run. */
+            /**
+             * @description The measured resource usage of the hosts. It includes the usage of processes that orch did
+             *     not start.
+             */
             used: components["schemas"]["Used"];
         };
         /**
-         * @description A cell: one execution of a workflow's step. A step with a `matrix` has a cell for each
-         *     combination of the matrix's values; any other step has one cell.
+         * @description One execution of a workflow's step, in a response. Such an execution is called a cell. A step
+         *     with a `matrix` has a cell for each combination of the matrix's values. Any other step has one
+         *     cell.
          */
         CellRow: {
             /** @description The allocation of the last attempt. */
@@ -1285,7 +1438,10 @@ export interface components {
              * @description The cell's number, from 0.
              */
             cell: number;
-            /** @description The other job, or the run of another workflow, that the cell has started. */
+            /**
+             * @description The job version or workflow run that this cell has started. Present only if the step starts
+             *     another job or workflow, and only while the cell is running.
+             */
             job?: string | null;
             /** @description The combination of matrix values that this cell runs with, by name. */
             matrix?: Record<string, never>;
@@ -1296,19 +1452,24 @@ export interface components {
             /** @description The cell's outputs, for later steps. */
             outputs?: Record<string, never>;
             question?: components["schemas"]["QuestionRow"] | null;
-            /** @description A stable code for `message`, if it has one. */
+            /**
+             * @description A stable, machine-readable code for the reason for the current state, if that reason has a
+             *     code.
+             */
             reason_code?: string | null;
             /** @description The cell's state, which has the same possible values as a step's state. */
             state: components["schemas"]["StepRowState"];
             /**
-             * @description A shorter form of `message`, for the case that `message` ends by suggesting a command with
-             *     which to continue the run: the same text without that command.
+             * @description The explanation of the current state, without a suggested command. The full explanation is
+             *     in the field `message`, and may end with a command that the user can enter to continue the
+             *     run. This field is present only if `message` ends with such a command.
              */
             summary?: string | null;
         };
         /**
-         * @description A TLS certificate that proxies use for the host names of services. A host name that has no
-         *     certificate also gets a row, which says why.
+         * @description A row in the list of the TLS certificates that proxies use for the host names of services.
+         *     Proxies are the cluster's load balancers. A host name without a certificate also gets a row,
+         *     which says why it has none.
          */
         CertificateRow: {
             again_at?: components["schemas"]["Time"] | null;
@@ -1327,9 +1488,9 @@ export interface components {
             /** @description The reason why the certificate authority has not issued the certificate. */
             problem?: string | null;
             /**
-             * @description The state of the certificate. If the host name has no certificate yet, or its renewal has
-             *     begun, this is the state of the request for a new one (the ACME order). It is `skipped` if
-             *     orch requests no certificate for the name.
+             * @description The state of the certificate. While orch is obtaining or renewing the certificate, the value
+             *     is instead the state of orch's request to the certificate authority. The value is `skipped`
+             *     if orch requests no certificate for the host name.
              */
             state?: components["schemas"]["CertificateState"];
             valid_until?: components["schemas"]["Time"] | null;
@@ -1337,10 +1498,10 @@ export interface components {
             warnings?: string[];
         };
         /**
-         * @description The state of a TLS certificate, or of the request for one from an ACME certificate
-         *     authority. `valid`, `expired`: the certificate exists, and is valid or has expired.
-         *     `waiting`: the request is not finished. `failed`: the request has failed. `skipped`: orch
-         *     requests no certificate for this host name.
+         * @description The state of a TLS certificate, or of orch's request for one from an ACME certificate
+         *     authority. `valid`: the certificate exists and is valid. `expired`: the certificate has
+         *     expired. `waiting`: the request is not finished. `failed`: the request has failed.
+         *     `skipped`: orch requests no certificate for this host name.
          * @enum {string}
          */
         CertificateState: "valid" | "expired" | "waiting" | "failed" | "skipped";
@@ -1350,13 +1511,16 @@ export interface components {
          */
         CheckCriterion: {
             /**
-             * @description What the new version must meet, as set under `update.checks` in the job file. For errors and
-             *     latency, it is the allowed increase over the old version, for example `+5%`.
+             * @description The requirement that the new version must meet, as set under `update.checks` in the job
+             *     file. For the criteria `errors` and `latency`, it is the allowed increase over the old
+             *     version, for example `+5%`. For `query`, it is the PromQL comparison that must hold. For
+             *     `job`, it is the name of the job that must succeed.
              */
             limit: string;
             /**
-             * @description The criterion: `requests`, `errors`, `latency`, `restarts`, or `query` or `job` for the
-             *     query or the job that the job file names under `update.checks`.
+             * @description The name of the criterion: `requests`, `errors`, `latency`, `restarts`, `query` or `job`.
+             *     `query` is a PromQL comparison that must hold. `job` is a batch job or workflow that must
+             *     succeed. The job file sets the criteria `query` and `job` under `update.checks`.
              */
             name: string;
             /** @description The new version's value. */
@@ -1366,12 +1530,15 @@ export interface components {
             /** @description The result: `pending`, `passed`, `failed` or `inconclusive`. */
             result: string;
         };
-        /** @description What a check during a canary deployment has measured for one version of the job. */
+        /**
+         * @description The measurements of one version of a job, taken by a check during a canary deployment. The check
+         *     compares the old version with the new one.
+         */
         CheckFigures: {
             /**
              * Format: int64
-             * @description The number of requests to the version's replicas that failed, even if a retry then
-             *     succeeded.
+             * @description The number of failed requests to the version's replicas. A failed request counts even if a
+             *     retry then succeeded.
              */
             errors: number;
             /**
@@ -1391,11 +1558,11 @@ export interface components {
              */
             restarts: number;
         };
-        /** @description The latest result of a task's health check or readiness check. */
+        /** @description The latest result of a task's health check or readiness check, in the status of an allocation. */
         CheckRow: {
             /**
-             * @description The kind of the check: a failing health check restarts the task, and a failing readiness
-             *     check stops its traffic.
+             * @description The kind of the check. When a health check fails, the task is restarted. While a readiness
+             *     check fails, the task receives no traffic.
              */
             kind: components["schemas"]["CheckRowKind"];
             /** @description The result, for example `GET /health answered 503`; may be empty when it passes. */
@@ -1413,43 +1580,47 @@ export interface components {
          * @enum {string}
          */
         CheckRowKind: "health" | "readiness";
-        /** @description The checksum of a server's state. */
+        /**
+         * @description A response with the checksum of the cluster's state as one server stores it. Comparing checksums
+         *     shows whether the servers have the same state.
+         */
         ChecksumReply: {
             /**
              * Format: int64
-             * @description The index of the last applied log entry.
+             * @description The index of the last Raft log entry that the server has applied to its state.
              */
             applied_index: number;
             /**
-             * @description The checksum of the whole state, as 16 hexadecimal digits: equal on all servers at this
-             *     index.
+             * @description The checksum of the whole state, as 16 hexadecimal digits. Servers that have applied their
+             *     Raft log up to the same entry must have the same checksum.
              */
             checksum: string;
             /**
              * Format: int32
-             * @description The version of the Raft log's data format that the cluster uses.
+             * @description The version of the storage format that the cluster uses for its state. It is the newest
+             *     format that all servers support. Release 0.5 supports format 5.
              */
             format?: number;
             /** @description The server that responded. */
             server: string;
         };
-        /** @description A Git commit. */
+        /** @description A commit of a Git repository from which orch deploys jobs, in a response. */
         CommitRow: {
             /** @description The author, as `NAME <ADDRESS>`; empty if the commit could not be fetched. */
             author: string;
             /** @description The commit's full ID. */
             id: string;
             /**
-             * @description The signer's name (principal) in the SSH allowed signers file, if the commit's signature was
-             *     verified.
+             * @description The name of the commit's signer, as it appears in the configured list of allowed SSH
+             *     signers. Present only if orch has verified the commit's signature.
              */
             signer?: string | null;
             /** @description The first line of the commit's message. */
             subject: string;
         };
         /**
-         * @description A copy of a volume, that is the volume's data on one node, which was either chosen for the
-         *     volume's jobs or left unused.
+         * @description One copy of a volume, in the response to a request to choose which copy the volume's jobs use. A
+         *     copy is the volume's data on one node. This copy was either chosen or left unused.
          */
         ComparedCopy: {
             /** @description A description of the data in this copy, for comparing it with the other copies. */
@@ -1459,7 +1630,10 @@ export interface components {
             /** @description The copy's node. */
             node: string;
         };
-        /** @description Use, waste, cost and trend of a project. */
+        /**
+         * @description One project in a comparison of projects. It reports the resources that the project reserved and
+         *     used, their cost, and the trend of the usage.
+         */
         ComparedProject: {
             /**
              * Format: double
@@ -1478,7 +1652,10 @@ export interface components {
              *     Null if fewer than 4 days were measured.
              */
             cpu_trend_percent?: number | null;
-            /** @description The reserved and used resources and their cost for each 24 hours, oldest first. */
+            /**
+             * @description One entry for each period of 24 hours, oldest first. An entry has the resources that the
+             *     project reserved and used in that period, and the cost of those resources.
+             */
             daily: components["schemas"]["Hours"][];
             /**
              * Format: double
@@ -1502,30 +1679,36 @@ export interface components {
             total: components["schemas"]["Hours"];
         };
         /**
-         * @description The consistency of a read.
+         * @description A parameter that chooses how current a read must be. `linearizable` includes every write that
+         *     was acknowledged before the read. `stale` returns the state of the answering server, which may
+         *     lag.
          * @enum {string}
          */
         ConsistencyChoice: "linearizable" | "stale";
-        /** @description A request to pause, resume or cancel runs. */
+        /**
+         * @description A request to pause, resume or cancel runs of workflows. A run is one numbered execution of a
+         *     workflow.
+         */
         ControlRuns: {
             /** @description The action: `pause`, `resume` or `cancel`. */
             action: string;
             /** @description Only the runs of this workflow. If absent, the runs of all workflows in the project. */
             job?: string | null;
             /**
-             * @description Whether to cancel without cleanup: the steps that would clean up after a cancellation are
-             *     not started, and are stopped if they already run. Only with the action `cancel`.
+             * @description Whether to cancel without cleanup. Cleanup steps are the steps that normally still run after
+             *     a cancellation. If this is true, no cleanup step is started, and running cleanup steps are
+             *     stopped. This field applies only to the action `cancel`.
              */
             now?: boolean;
             /**
              * Format: int32
-             * @description Only the run with this number, of the workflow that `job` names.
+             * @description Only the run with this number. The request must also name the run's workflow, in `job`.
              */
             run?: number | null;
         };
         /**
-         * @description The last error of a controller: background work of a server, such as the renewal of
-         *     certificates.
+         * @description The last error of a controller, in a response. A controller does background work on a server,
+         *     such as renewing certificates.
          */
         ControllerErrorRow: {
             /** @description The time when the error happened, by the server's clock. */
@@ -1537,7 +1720,10 @@ export interface components {
             /** @description The server's name. */
             server: string;
         };
-        /** @description How and when a copy of a volume, that is the volume's data on one node, came to that node. */
+        /**
+         * @description How and when a copy of a volume came to its node, in a response. A copy is the volume's data on
+         *     one node.
+         */
         CopyOriginRow: {
             /** @description The time when the copy came to its node. */
             at: components["schemas"]["Time"];
@@ -1549,18 +1735,19 @@ export interface components {
             message: string;
         };
         /**
-         * @description What the cluster has recorded about one copy of a named volume. A copy is the volume's data on
-         *     one node; copies are not replicated or kept in sync.
+         * @description What the cluster has recorded about one copy of a named volume, in a response. A copy is the
+         *     volume's data on one node. Copies are not replicated or kept in sync.
          */
         CopyRecord: {
             /**
-             * @description Whether the data is disposable, like a cache, so that no job has to run on the copy's node
-             *     or wait for it.
+             * @description Whether the data is disposable, like a cache. If so, a job may start on another node without
+             *     the data, instead of waiting for this copy's node.
              */
             disposable: boolean;
             /**
-             * @description The most recent copies that the volume used to have, but no longer has, newest first. If a
-             *     page lists the volume several times, only the first of those rows has this field.
+             * @description The volume's most recent former copies, newest first. A former copy was moved away or lost.
+             *     If one page of the list of volumes has several copies of this volume, only the first of them
+             *     has this field.
              */
             former_copies?: components["schemas"]["FormerCopyRow"][];
             last_backup_at?: components["schemas"]["Time"] | null;
@@ -1572,41 +1759,43 @@ export interface components {
             origin?: components["schemas"]["CopyOriginRow"] | null;
             /**
              * @description The replicas that are tied to this copy, and so run on its node, for example `shop/db.0`.
-             *     Replicas of purged jobs are included.
+             *     Replicas of jobs that were deleted (purged) are included.
              */
             replicas: string[];
             /**
-             * @description Whether this copy has reappeared after its jobs had continued without it, as when a lost
-             *     host returns. An operator then has to choose which copy the jobs use, or remove this one.
+             * @description Whether this copy was lost, and has reappeared after the volume's jobs had continued without
+             *     the lost data. That can happen when a lost host returns. An operator then has to choose
+             *     which copy the jobs use, or remove this one.
              */
             returned?: boolean;
             /**
-             * @description The copy's state. It is `new` before its first use, and `unreachable` while its node is not
-             *     connected. With `missing`, `replaced` and `node_removed`, the data is gone, and its jobs
-             *     wait for an operator. Three states come from moving the volume to another node, and no job
-             *     gets such a copy: `incomplete` (still being written), `outdated` (left on the old node) and
-             *     `discarded` (about to be removed).
+             * @description The copy's state. `new`: no task has used the copy yet. `unreachable`: the copy's node is
+             *     not connected. With `missing`, `replaced` and `node_removed`, the data is gone, and the jobs
+             *     that need the data wait for an operator. Three states come from moving the volume to another
+             *     node, and jobs never use a copy in these states: `incomplete` (still being written),
+             *     `outdated` (left on the old node) and `discarded` (about to be removed).
              */
             status: components["schemas"]["VolumeCopyState"];
             /** @description A warning with what an operator should know or do. */
             warning?: string | null;
         };
         /**
-         * @description A report of what the runs of workflows have cost. Spending is counted in named amounts: `cost`
-         *     is money, and steps can report others, such as `tokens`. Each list starts with the most
-         *     expensive entry.
+         * @description The response that reports what the runs of workflows have cost. Spending is counted in named
+         *     amounts. The amount `cost` is money. Steps can report other amounts, such as `tokens`. The lists
+         *     in the report are ordered by cost, highest first.
          */
         CostReport: {
             /**
-             * @description The budget of each project, with its spending in the budget's current day, week or month.
-             *     Empty if the request asked for one workflow with the parameter `job`.
+             * @description The budget of each project. Each row also has what the project has spent in the budget's
+             *     current period, which is a day, week or month. Empty if the request asked for one workflow
+             *     with the parameter `job`.
              */
             budgets: components["schemas"]["Spending"][];
             /** @description The currency of all costs, as set in the cluster's variable `orch/prices`. May be empty. */
             currency: string;
             /**
-             * @description Whether prices for resources are set in the cluster's variable `orch/prices`. If they are
-             *     not, the amount `cost` includes only the costs that steps report themselves.
+             * @description Whether prices for resources are set in the cluster's variable `orch/prices`. Without such
+             *     prices, the amount `cost` includes only the costs that steps report themselves.
              */
             has_prices: boolean;
             /** @description The total spending, and the projected cost at the end of the month, in words. */
@@ -1618,25 +1807,29 @@ export interface components {
             month: number;
             /**
              * Format: double
-             * @description The projected cost at the end of this month, at its daily average so far.
+             * @description The projected total cost of this calendar month. The projection assumes that the average
+             *     cost per day stays as it has been in this month.
              */
             projection: number;
             /**
-             * @description The most expensive runs that the cluster still stores. The spending of a run includes that
-             *     of the runs which it has started.
+             * @description The most expensive runs that the cluster still stores. A run can start other runs. Their
+             *     spending is included in the row of the run that started them.
              */
             runs: components["schemas"]["Spending"][];
             /** @description The start of the reported period: the requested start time, rounded down to midnight UTC. */
             since: components["schemas"]["Time"];
-            /** @description The spending of each step. What other workflows spend when it starts them is not included. */
+            /**
+             * @description The spending of each step. A step's row does not include the spending of workflows that the
+             *     step starts.
+             */
             steps: components["schemas"]["Spending"][];
             /** @description The total of each amount over the reported period, by the amount's name. */
             total: {
                 [key: string]: number;
             };
             /**
-             * @description The spending of each workflow. What other workflows spend when it starts them is not
-             *     included.
+             * @description The spending of each workflow. A workflow's row does not include the spending of other
+             *     workflows that it starts.
              */
             workflows: components["schemas"]["Spending"][];
         };
@@ -1646,38 +1839,42 @@ export interface components {
             definition: Record<string, never>;
         };
         /**
-         * @description A consumer's acknowledgement or rejection of one message that a subscription has delivered to
-         *     it.
+         * @description A consumer's acknowledgement or rejection of one message, in a request. The consumer got the
+         *     message from a topic, which is a message queue.
          */
         DeliveryAnswer: {
             /**
-             * @description What to do with the message. `ack`: it was processed. `nack`: processing failed, so deliver
-             *     it again. `extend`: allow more time to acknowledge it. `term`: make it a dead letter now,
-             *     without further deliveries. `release`: return it without counting this delivery.
+             * @description What to do with the message. `ack`: mark the message as processed. `nack`: processing
+             *     failed, so deliver the message again. `extend`: allow more time for the acknowledgement.
+             *     `term`: set the message aside as unprocessable (a dead letter) now, without further
+             *     deliveries. `release`: give the message back, without counting this delivery as an attempt.
              * @default
              */
             action: string;
             /**
-             * @description A duration. With the action `nack`, the time until the message is delivered again. With
-             *     `extend`, the time from now that the consumer has to acknowledge the message.
+             * @description A duration. If the consumer rejects the message (the action `nack`), this is the time until
+             *     the message is delivered again. If the consumer asks for more time (`extend`), this is how
+             *     long the consumer has from now to acknowledge the message.
              * @default null
              */
             delay: string | null;
             /**
-             * @description An explanation that is stored with the message if it becomes a dead letter; only with the
-             *     actions `nack` and `term`.
+             * @description The consumer's reason for rejecting the message. If the message is set aside as
+             *     unprocessable (a dead letter), the reason is stored too. Only for the actions that reject a
+             *     message, `nack` and `term`.
              * @default null
              */
             reason: string | null;
             /**
-             * @description The `receipt` that came with the delivered message.
+             * @description The identifier of the delivery. The consumer got it with the message, in the field
+             *     `receipt`.
              * @default
              */
             receipt: string;
         };
         /**
-         * @description A check during a canary deployment: it compares measurements of the job's old and new version,
-         *     taken over the same period.
+         * @description The status of a check during a canary deployment. The check compares measurements of the job's
+         *     old and new version, taken over the same period.
          */
         DeploymentCheck: {
             /**
@@ -1697,7 +1894,10 @@ export interface components {
             /** @description The position of this check among the deployment's steps, from 1. */
             step: number;
         };
-        /** @description The progress of a deployment, in replicas. */
+        /**
+         * @description The progress of a deployment, counted in replicas. A deployment replaces the replicas of a
+         *     service or system job with those of a new version.
+         */
         DeploymentProgress: {
             /**
              * Format: int32
@@ -1721,23 +1921,28 @@ export interface components {
              */
             wanted: number;
         };
-        /** @description The change of a service or system job from one version to the next. */
+        /**
+         * @description A deployment, as the API returns it. A deployment replaces the replicas of a service or system
+         *     job with those of a new version.
+         */
         DeploymentRow: {
             /**
-             * @description If the deployment was reverted, the reason why it failed: the text of `reason` without the
-             *     part that reports the revert.
+             * @description The reason why the deployment failed. Present only if the job was reverted to an earlier
+             *     version after the failure. The text does not mention the revert.
              */
             cause?: string | null;
             /** @description The time of the last change of the deployment's status. */
             changed_at: components["schemas"]["Time"];
             /**
-             * @description If the deployment has failed, the last failure of up to 3 of its replicas, each with its
-             *     last lines of output. Left out in lists of deployments.
+             * @description The failures of replicas, if the deployment has failed. At most 3 replicas are listed. Each
+             *     entry has the replica's last failure and last lines of output. This field is left out in
+             *     lists of deployments.
              */
             failures?: components["schemas"]["Failure"][];
             /**
              * Format: int64
-             * @description The last healthy version before the new one; absent if there was none.
+             * @description The job's last healthy version before this deployment. Absent if the job had no healthy
+             *     version.
              */
             from?: number | null;
             /** @description The deployment's ID, for example `d17`; never reused. */
@@ -1745,8 +1950,10 @@ export interface components {
             /** @description The job's name in its project. */
             job: string;
             /**
-             * @description Whether the deployment is waiting to be promoted, because all its canaries are ready, or, in
-             *     a blue-green deployment, all replicas of the new version.
+             * @description Whether the deployment is waiting to be promoted. Promotion lets the deployment replace the
+             *     remaining old replicas. A canary deployment waits for promotion once all canaries are ready.
+             *     Canaries are the first replicas of the new version. A blue-green deployment waits for
+             *     promotion once all replicas of the new version are ready.
              */
             needs_promotion: boolean;
             progress?: components["schemas"]["DeploymentProgress"] | null;
@@ -1755,7 +1962,10 @@ export interface components {
             promoted_at?: components["schemas"]["Time"] | null;
             /** @description The reason why the deployment is in this status; may be empty. */
             reason: string;
-            /** @description A stable code for `reason`, if it has one. */
+            /**
+             * @description A stable, machine-readable code for why the deployment is in its status. The field `reason`
+             *     says the same in words. Not every reason has a code.
+             */
             reason_code?: string | null;
             /**
              * @description If this deployment failed and was reverted, the ID of the deployment that returns the job to
@@ -1763,8 +1973,8 @@ export interface components {
              */
             reverted_by?: string | null;
             /**
-             * @description If this deployment returns the job to an earlier version after a failed deployment, the ID
-             *     of the failed deployment.
+             * @description The ID of the failed deployment that this deployment undoes. Present only if this deployment
+             *     returns the job to an earlier version after such a failure.
              */
             reverts?: string | null;
             /** @description When the version was submitted. */
@@ -1782,16 +1992,17 @@ export interface components {
             waits?: components["schemas"]["DeploymentWait"] | null;
         };
         /**
-         * @description The state of a deployment. `running`: it is in progress, or waits for promotion. `paused`:
-         *     it waits to be resumed. `successful`: all replicas run the new version and are ready.
-         *     `failed`: it has failed or was aborted. `superseded`: a newer version has replaced it, or
-         *     the job was stopped.
+         * @description The state of a deployment. A deployment replaces the replicas of a service or system job
+         *     with those of a new version. `running`: the deployment is in progress, or waits for
+         *     promotion. `paused`: the deployment waits to be resumed. `successful`: all replicas run the
+         *     new version and are ready. `failed`: the deployment has failed or was aborted. `superseded`:
+         *     the deployment has ended because the job got a newer version or was stopped.
          * @enum {string}
          */
         DeploymentState: "running" | "paused" | "successful" | "failed" | "superseded";
         /**
-         * @description The steps of a canary deployment, such as shifting traffic, pausing, or a check that compares
-         *     the new version with the old one. Canaries are the first replicas of the new version.
+         * @description The steps of a canary deployment, in the deployment's status. Canaries are the first replicas of
+         *     the new version. A step can shift traffic, pause, or compare the new version with the old one.
          */
         DeploymentSteps: {
             /** @description All steps, for example `traffic 5%`. */
@@ -1800,23 +2011,27 @@ export interface components {
             /** @description The number of steps that are done. */
             done: number;
             /**
-             * @description Whether the deployment waits at a manual pause that has further steps after it. Resuming the
-             *     deployment continues with those steps, whereas promoting it would skip them.
+             * @description Whether the deployment waits for an operator at a step that is not the last step. Resume the
+             *     deployment to continue with the later steps. If you promote the deployment instead, the
+             *     later steps are skipped, and the remaining old replicas are replaced.
              */
             needs_resume: boolean;
             /**
-             * @description The share of requests that is sent to the canaries, for example `5%`. Absent if no specific
-             *     share is set for them.
+             * @description The share of requests that is sent to the canaries, for example `5%`. Absent if the
+             *     deployment sets no specific share.
              */
             traffic?: string | null;
         };
-        /** @description What a deployment is waiting for. */
+        /**
+         * @description What an unfinished deployment is waiting for, in the deployment's status. A deployment replaces
+         *     the replicas of a service or system job with those of a new version.
+         */
         DeploymentWait: {
             /** @description The time when the wait began. */
             since: components["schemas"]["Time"];
             /**
-             * @description What happens when the wait ends by itself at the time in `until`, in words. Empty if the
-             *     wait has no such end.
+             * @description What happens when the wait ends by itself, in words, for example that a replica then counts
+             *     as healthy. Empty if the wait has no such end.
              */
             then?: string;
             until?: components["schemas"]["Time"] | null;
@@ -1826,11 +2041,14 @@ export interface components {
              */
             what: string;
         };
-        /** @description A login that the user has to confirm with a browser on any machine. */
+        /**
+         * @description The response to a request to begin a login by the OAuth device flow. The user has to confirm the
+         *     login with a browser on any machine. Meanwhile the client polls for the result.
+         */
         DeviceBegun: {
             /**
              * Format: int64
-             * @description Seconds until the code expires.
+             * @description The number of seconds that the user has left to confirm the login.
              */
             expires_in: number;
             /**
@@ -1838,44 +2056,62 @@ export interface components {
              * @description Seconds to wait before each poll.
              */
             interval: number;
-            /** @description A secret with which the client polls. */
+            /** @description A secret that the client sends with each request that polls for the login's result. */
             ticket: string;
-            /** @description The URL of the identity provider's page on which the user enters `user_code`. */
+            /**
+             * @description The URL of the identity provider's page on which the user confirms the login. On that page,
+             *     the user enters the code that this response has in `user_code`.
+             */
             url: string;
-            /** @description The issuer's page with the code filled in, if the issuer has one. */
+            /**
+             * @description The URL of the identity provider's page with the user's code already filled in, if the
+             *     provider offers such a URL.
+             */
             url_with_code?: string | null;
-            /** @description The code that the user enters on the issuer's page. */
+            /** @description The code that the user enters on the identity provider's page, to confirm the login. */
             user_code: string;
         };
-        /** @description A login by the device flow that is not confirmed yet. */
+        /**
+         * @description The response to a client that polls for a login by the OAuth device flow, if the user has not
+         *     confirmed the login yet.
+         */
         DevicePending: {
             /**
              * Format: int64
              * @description The minimum number of seconds between polls from now on, if the identity provider names one.
              */
             interval?: number | null;
-            /** @description Whether the client has to add 5 seconds to its interval. */
+            /** @description Whether the client has to wait 5 seconds longer between polls from now on. */
             slow_down: boolean;
         };
-        /** @description A poll for whether a login by the device flow is confirmed. */
+        /**
+         * @description A request that asks whether the user has confirmed a login by the OAuth device flow. The client
+         *     repeats the request until the login ends.
+         */
         DevicePoll: {
-            /** @description The issuer, as in the request that began the login. */
+            /** @description The name of the OpenID Connect provider, as in the request that began the login. */
             issuer: string;
             /** @description The ticket that was returned when the login began. */
             ticket: string;
         };
-        /** @description A request to begin a login by the device flow (RFC 8628). */
+        /**
+         * @description A request to begin a login by the OAuth device flow (RFC 8628). The user confirms such a login
+         *     with a browser on any machine.
+         */
         DeviceRequest: {
             /** @description The name of the issuer (OpenID Connect provider) to log in with. */
             issuer: string;
         };
-        /** @description An allocation that is still on a node which is being drained. */
+        /**
+         * @description An allocation that is still on a draining node. A drain moves replicas off a node, for example
+         *     before maintenance.
+         */
         DrainLeft: {
             /** @description The allocation. */
             allocation: string;
             /**
              * @description Whether the allocation belongs to a service and has no replacement on another node yet. If
-             *     the drain's deadline passed now, it would be stopped without a replacement.
+             *     the drain's deadline passed now, the allocation would be stopped without a replacement.
              */
             alone?: boolean;
             /**
@@ -1884,14 +2120,14 @@ export interface components {
              */
             message: string;
             /**
-             * @description Whether the allocation will move or end without an operator's help. If not, it stays until
-             *     the drain's deadline stops it, provided that the drain has a deadline.
+             * @description Whether the drain will move or stop the allocation without waiting for the drain's deadline.
+             *     If false, the allocation runs until it ends by itself, or until that deadline passes.
              */
             moves: boolean;
             /** @description The allocation's replica, for example `db.0`. */
             replica?: string | null;
         };
-        /** @description A request to drain a node. */
+        /** @description A request to drain a node. A drain moves replicas off a node, for example before maintenance. */
         DrainRequest: {
             /**
              * @description How long the drain may take, for example `10m`. After that, all allocations that are still
@@ -1899,17 +2135,24 @@ export interface components {
              */
             deadline?: string | null;
             /**
-             * @description Whether to move the data of all named volumes to other nodes together with their jobs.
-             *     Otherwise only volumes that job files mark with `move: auto` are moved.
+             * @description Whether to move the data of named volumes to other nodes together with their jobs. If true,
+             *     all named volumes move, except those that job files mark as `disposable`. If false, only the
+             *     volumes that job files mark with `move: auto` move.
              */
             move_volumes?: boolean;
         };
-        /** @description The drain of a node. */
+        /**
+         * @description The progress of a node's drain, in the node's status. A drain moves replicas off a node, for
+         *     example before maintenance.
+         */
         DrainRow: {
             deadline?: components["schemas"]["Time"] | null;
             /** @description The allocations on the node that have not ended yet. Those that can't move are listed first. */
             left?: components["schemas"]["DrainLeft"][];
-            /** @description Whether the deadline has passed. */
+            /**
+             * @description Whether the drain's deadline has passed. At the deadline, all allocations that are still on
+             *     the node are stopped.
+             */
             overdue?: boolean;
             /** @description The time when the drain started. */
             since: components["schemas"]["Time"];
@@ -1919,44 +2162,54 @@ export interface components {
              */
             volumes?: components["schemas"]["DrainVolume"][];
         };
-        /** @description A volume that has to move to another node because its node is being drained. */
+        /**
+         * @description A volume on a node that is being drained, in a response about the drain. The volume has to move
+         *     to another node.
+         */
         DrainVolume: {
             /** @description The volume's progress, or why it can't move. */
             message: string;
             /**
-             * @description The volume's name in the container engine. An anonymous volume that is deleted with its
-             *     container appears as `REPLICA:PATH`. The name `(anonymous)` stands for all anonymous volumes
-             *     that have not been checked yet.
+             * @description The volume's name in the container engine. Some unnamed (anonymous) volumes are deleted
+             *     together with their container. Such a volume appears as `REPLICA:PATH`, where `PATH` is the
+             *     mount path. The name `(anonymous)` stands for all unnamed volumes that the drain has not
+             *     examined yet.
              */
             name: string;
             plan?: components["schemas"]["MovePlan"] | null;
             /** @description The volume's project. */
             project: string;
             /**
-             * @description The node to which the volume moves. While the volume is still being checked, this is the
-             *     node that is being drained. Absent if the volume can't move.
+             * @description The node to which the volume moves. While the drain is still examining the volume, this is
+             *     the drained node itself. Absent if the volume can't move.
              */
             to?: string | null;
         };
-        /** @description A request to change whether a node is eligible for new work. */
+        /** @description A request to allow or forbid the placement of new replicas on a node. */
         EligibilityRequest: {
-            /** @description Whether the node accepts new work; `true` also ends a drain. */
+            /**
+             * @description Whether new replicas may be placed on the node. If the node is being drained (emptied of
+             *     replicas), `true` also ends the drain.
+             */
             eligible: boolean;
         };
-        /** @description The address of a port of a ready replica. */
+        /**
+         * @description An endpoint of a job, for service discovery. An endpoint is the address of one port of a ready
+         *     replica.
+         */
         Endpoint: {
             /** @description Host and port, for example `10.0.0.1:25001` or `[fd00::1]:25001`. */
             address: string;
-            /** @description The allocation. */
+            /** @description The ID of the replica's allocation, for example `a17`. */
             allocation: string;
             /**
-             * @description The host part of `address`. It is the node's address, unless the job file sets another
-             *     address for this port.
+             * @description The endpoint's host, without the port number. It is the node's address, unless the job file
+             *     sets another address for this port.
              */
             host: string;
             /**
              * Format: int32
-             * @description The host port.
+             * @description The port number at which the endpoint is reached, for example 25001.
              */
             host_port: number;
             /** @description The replica's node. */
@@ -1978,7 +2231,10 @@ export interface components {
              */
             version: number;
         };
-        /** @description All endpoints of a job at one moment. An endpoint is the address of one port of a ready replica. */
+        /**
+         * @description The response that lists all endpoints of a job at one moment, for service discovery. An endpoint
+         *     is the address of one port of a ready replica.
+         */
         Endpoints: {
             /** @description The endpoints, ordered by replica, then port. Empty if no replica is ready. */
             endpoints: components["schemas"]["Endpoint"][];
@@ -1993,11 +2249,14 @@ export interface components {
             /** @description The owning project. */
             project: string;
         };
-        /** @description A page of events. It is returned instead of a stream if the request has `follow=false`. */
+        /**
+         * @description The response with one page of the cluster's events. It is returned instead of a stream if the
+         *     request has `follow=false`.
+         */
         EventPage: {
             /**
              * Format: int64
-             * @description The number of matching events that are older than those on this page. Counted only if the
+             * @description How many older events also match the request, but are not on this page. Counted only if the
              *     request asked for the newest events with the parameter `last`.
              */
             earlier?: number;
@@ -2010,14 +2269,17 @@ export interface components {
              */
             next_since: number;
         };
-        /** @description A change in the cluster. Which fields are present depends on `kind`. */
+        /**
+         * @description An event in the cluster's history of changes, as the API returns it. Which fields are present
+         *     depends on `kind`, the kind of object that has changed.
+         */
         EventRow: {
             /** @description The allocation ID. */
             allocation?: string | null;
             /** @description The time when the change was applied. */
             at: components["schemas"]["Time"];
             /**
-             * @description The change, whose values depend on `kind`.
+             * @description What happened. The possible values depend on the kind of object that the event is about.
              *
              *     - Jobs: `created`, `updated`, `scaled`, `stopped`, `completed`, `failed`, `purged`,
              *       `reverted`, `rolled back`, `restarted`, `configured`; with `autoscale` also `autoscaled`.
@@ -2047,20 +2309,23 @@ export interface components {
             health?: string | null;
             /**
              * Format: int64
-             * @description The event's number. Events are numbered from 1 without gaps. Pass a number as the parameter
-             *     `since` to get the events after it.
+             * @description The event's number. Events are numbered from 1 without gaps. To get the events after this
+             *     one, pass this number as the parameter `since`.
              */
             index: number;
             /**
-             * @description The job that the event is about, or the job of the deployment or allocation that it is
-             *     about.
+             * @description The name of the job that the event is about. In an event about a deployment or an
+             *     allocation, this is the job to which that deployment or allocation belongs.
              */
             job?: string | null;
             /** @description The kind of object that the event is about. */
             kind: components["schemas"]["EventRowKind"];
             /** @description Details; may be empty. */
             message?: string;
-            /** @description The node that the event is about, or the node of the allocation that it is about. */
+            /**
+             * @description The name of the node that the event is about. In an event about an allocation, this is the
+             *     allocation's node.
+             */
             node?: string | null;
             /**
              * @description The path of the variable that the event is about. In an event about a policy, a node pool,
@@ -2069,7 +2334,10 @@ export interface components {
             path?: string | null;
             /** @description The project of the job, deployment, allocation or variable that the event is about. */
             project?: string | null;
-            /** @description A stable code for `message`, if it has one. */
+            /**
+             * @description A stable, machine-readable code for the event's details, which the field `message` gives in
+             *     words. Not every event has a code.
+             */
             reason_code?: string | null;
             /**
              * Format: int32
@@ -2083,50 +2351,54 @@ export interface components {
             subject?: string;
             /**
              * Format: int64
-             * @description The version of the job, in an event about a job or a deployment. In an event about a release
-             *     (a submission of several jobs together), the release's number.
+             * @description The version of the job, in an event about a job or a deployment. In an event about a
+             *     release, this is the release's number. A release is a submission of several jobs together.
              */
             version?: number | null;
         };
         /**
-         * @description The kind of object that an event is about. Among them, `run` is an execution of a workflow,
-         *     `access` covers tokens, certificate authorities and members of the cluster, `pool` is an
-         *     autoscaled pool of nodes, `source` is a Git repository that the cluster deploys from,
-         *     `release` is a submission of several jobs together, and `marathon` is a deployment made
-         *     through the Marathon-compatible API. `time` means that the cluster's clock was set, and
-         *     `restored` that its state was restored from a snapshot.
+         * @description The kind of object that an event is about. `run` is an execution of a workflow. `access`
+         *     covers tokens, certificate authorities, and the admission of servers, agents and proxies.
+         *     `pool` is an autoscaled group of nodes. `source` is a Git repository that the cluster
+         *     deploys from. `release` is a submission of several jobs together. `marathon` is a deployment
+         *     made through the Marathon-compatible API. `time` means that the cluster's clock was set.
+         *     `restored` means that the cluster's state was restored from a snapshot.
          * @enum {string}
          */
         EventRowKind: "job" | "deployment" | "allocation" | "run" | "node" | "variable" | "secret" | "project" | "policy" | "access" | "alert" | "anomaly" | "pool" | "source" | "volume" | "backup" | "release" | "marathon" | "time" | "restored";
         /**
          * @description The state that an event reports for an allocation or a node. A node is `ready`, `lost` (its
-         *     heartbeats have stopped) or `left` (its agent has signed off). The other values, and `lost`
-         *     too, are states of allocations.
+         *     heartbeats have stopped) or `left` (its agent has signed off). An allocation is `pending`,
+         *     `starting`, `running`, `stopping`, `stopped`, `complete`, `failed` or `lost`.
          * @enum {string}
          */
         EventState: "pending" | "starting" | "running" | "stopping" | "stopped" | "complete" | "failed" | "lost" | "ready" | "left";
         /**
-         * @description Something that an existing job may keep although a new job would be refused it, such as a host
-         *     name that another project owns. The job already had it when the cluster began to check tokens
-         *     and to separate projects.
+         * @description An exception for one existing job, in the status of a project. An exception lets a job keep a
+         *     setting that would be refused for a new job. The job already had the setting before the cluster
+         *     began to enforce permissions and to separate projects. An example of such a setting is a host
+         *     name that another project owns.
          */
         ExceptionRow: {
             /** @description The job. */
             job: string;
             /**
-             * @description What the job may keep, in words. The text is written to follow the job's name, with which it
-             *     forms a sentence.
+             * @description The setting that the job may keep, as a phrase about the job, for example
+             *     `uses the network of the host`.
              */
             keeps: string;
             /**
              * @description The permission that would be needed to submit a new job with the same setting. Empty if the
-             *     exception is the use of a name, such as a host name, that another project owns.
+             *     exception lets the job use something that another project owns, such as a host name.
              */
             permission: string;
             /** @description The job's project. */
             project: string;
         };
-        /** @description A message on the control channel of an exec connection. */
+        /**
+         * @description A control message that a client sends over an exec connection. An exec connection runs a command
+         *     inside a running task. The message resizes the terminal or sends a signal.
+         */
         ExecControl: {
             resize?: components["schemas"]["TerminalSize"] | null;
             /**
@@ -2135,7 +2407,10 @@ export interface components {
              */
             signal?: number | null;
         };
-        /** @description The result of an exec: either an exit code or an error. */
+        /**
+         * @description The last message of an exec connection. An exec connection runs a command inside a running task.
+         *     The message has either the command's exit code or an error.
+         */
         ExecExit: {
             /**
              * Format: int32
@@ -2149,53 +2424,57 @@ export interface components {
             error?: string | null;
         };
         /**
-         * @description The effective value of a key, and the variables that it comes from. Variables are set in three
-         *     layers: a project inherits from the cluster, and a job from its project. A key is the path of a
-         *     variable, or of a field in a variable's JSON value.
+         * @description A response that explains the effective value of a configuration key. A key is the path of a
+         *     variable, or of a field in a variable's JSON value. Variables are set in three layers: the
+         *     cluster, a project and a job. A project inherits from the cluster, and a job from its project.
          */
         Explanation: {
             /** @description The most specific layer that contributes to the value: `cluster`, `project` or `job`. */
             layer: string;
             /** @description The key. */
             path: string;
-            /** @description The variables that define the key, the cluster's first. */
+            /** @description The variables that define the key. The cluster's variables are listed first. */
             sources: components["schemas"]["Source"][];
-            /** @description The key's value; `null` if a layer has removed it. */
+            /** @description The key's value; `null` if a layer has removed the key. */
             value: Record<string, never>;
         };
-        /** @description A port of a job that is exposed through proxies, the cluster's load balancers. */
+        /**
+         * @description A port that is exposed through proxies, in the status of a job. Proxies are the cluster's load
+         *     balancers.
+         */
         ExposedPort: {
             /**
-             * @description The proxies that have not yet confirmed the job's last change. They are listed here only
-             *     while that change is a few seconds old.
+             * @description The proxies that have not yet confirmed the job's last change. Proxies are listed here only
+             *     during the first few seconds after the change.
              */
             awaited_proxies?: string[];
             /**
-             * @description Where the proxies accept traffic for this port. Each entry is a host name with a path, or a
-             *     port of the proxies, written as `port 10000`.
+             * @description Where the proxies accept traffic for this port. An entry has one of two forms. It is either
+             *     a host name followed by a path, or a port on which the proxies listen, such as `port 10000`.
              */
             places: string[];
             /** @description The port's name. */
             port: string;
             /**
-             * @description Problems of the exposed port: proxies that can't reach the job, have not seen its last
-             *     change or could not open a port for it, and warnings about its rules.
+             * @description The problems of the exposed port, in words. For example, a proxy can't reach the job, has
+             *     not seen the job's last change, or could not open a listening port. Warnings about the
+             *     port's load balancer options are listed too.
              */
             problems?: string[];
             /**
-             * @description The load balancer rules that the job file sets for the port, each named by its key in the
-             *     job file, such as `auth`.
+             * @description The names of the load balancer options that the job file sets for this port, for example
+             *     `auth`.
              */
             rules?: string[];
             /**
-             * @description The URL for each entry of `places` that has a host name, with that entry as the key. An
-             *     entry has a URL only while a proxy serves it.
+             * @description The URLs at which the port is reached. Each key is a host name followed by a path, and the
+             *     value is the corresponding full URL. A URL is listed only while a proxy serves that URL.
              */
             urls?: {
                 [key: string]: string;
             };
         };
-        /** @description The last failure of a replica. */
+        /** @description The last failure of a replica, in the status of a job or a deployment. */
         Failure: {
             /** @description The last error. */
             error: string;
@@ -2205,7 +2484,7 @@ export interface components {
              */
             exit_code?: number | null;
             finished_at?: components["schemas"]["Time"] | null;
-            /** @description The allocation. */
+            /** @description The ID of the allocation that failed, for example `a17`. */
             id: string;
             /**
              * Format: int32
@@ -2233,17 +2512,17 @@ export interface components {
              */
             version?: number;
         };
-        /** @description Which of orch's optional features the cluster does not use. */
+        /** @description The response that reports which of orch's optional features the cluster does not use. */
         Features: {
             /**
              * @description The names of the features that are known to be unused. The possible names are `images`,
              *     `networks`, `policies`, `pools`, `projects`, `proxies`, `runs`, `secrets`, `sources`,
-             *     `topics`, `variables`, `volumes` and `zookeeper`. A feature is never listed if the caller
-             *     has no permission to read its objects.
+             *     `topics`, `variables`, `volumes` and `zookeeper`. A feature is listed only if the caller may
+             *     read that feature's objects.
              */
             unused: string[];
         };
-        /** @description A changed field. */
+        /** @description A field of a job file that differs between two versions of the job, with its old and new value. */
         FieldChange: {
             /** @description The new value; absent if the field was removed. */
             after?: unknown;
@@ -2252,7 +2531,7 @@ export interface components {
             /** @description The field's path in the job file, for example `tasks.web.environment.MODE`. */
             field: string;
         };
-        /** @description A problem in an input. */
+        /** @description One problem in a job file or request body, with its position. It is part of an error response. */
         FieldProblem: {
             /**
              * Format: int32
@@ -2270,11 +2549,14 @@ export interface components {
             message: string;
         };
         /**
-         * @description The type of a file in a task.
+         * @description The type of an entry in the file system of a task.
          * @enum {string}
          */
         FileKind: "file" | "directory" | "link" | "other";
-        /** @description A file, directory or link of a task. */
+        /**
+         * @description An entry in the file system of a task, in the response to a request to browse the task's files.
+         *     The entry is a file, a directory or a link.
+         */
         FileStatus: {
             /** @description Whether the file is a directory, or a link to one. */
             directory: boolean;
@@ -2295,8 +2577,8 @@ export interface components {
             size: number;
         };
         /**
-         * @description What was last known of a copy of a volume (the volume's data on one node) that has since been
-         *     moved away or lost.
+         * @description What was last known of a former copy of a volume, in a response. A copy is the volume's data on
+         *     one node. A former copy has been moved away or lost.
          */
         FormerCopyRow: {
             /** @description The time since which the volume no longer has the copy. */
@@ -2320,36 +2602,44 @@ export interface components {
             status: components["schemas"]["FormerCopyState"];
         };
         /**
-         * @description Why a copy of a volume (the volume's data on one node) no longer exists. `moved`: the data
-         *     went to another node. Otherwise the copy was lost, and then `replaced` by another copy,
-         *     `reset` by an operator, or `removed` from the cluster's records.
+         * @description Why a copy of a volume no longer exists. A copy is the volume's data on one node. `moved`:
+         *     the data went to another node. In the other cases, the copy was lost. `replaced`: another
+         *     copy took the place of the lost one. `reset`: an operator let the volume's jobs start
+         *     without the lost data. `removed`: the lost copy was removed from the cluster's records.
          * @enum {string}
          */
         FormerCopyState: "moved" | "replaced" | "reset" | "removed";
         /**
-         * @description The state of the connection of a Mesos framework.
+         * @description The state of the connection between a Mesos framework and orch. A framework is an external
+         *     scheduler that uses orch's Mesos-compatible API.
          * @enum {string}
          */
         FrameworkState: "connected" | "disconnected" | "removed";
-        /** @description The Mesos framework that launches the tasks of a job. */
+        /**
+         * @description The status of the Mesos framework that launches a job's tasks. A framework is an external
+         *     scheduler that uses orch's Mesos-compatible API.
+         */
         FrameworkStatus: {
             /** @description The framework's ID in Mesos' API. */
             id: string;
             /** @description The name that the framework has subscribed with. */
             name: string;
-            /** @description The time when the framework entered its state. */
+            /** @description The time when the state of the framework's connection last changed. */
             since: components["schemas"]["Time"];
             /** @description The state of the framework's connection. */
             state: components["schemas"]["FrameworkState"];
             teardown_at?: components["schemas"]["Time"] | null;
             /**
              * Format: int32
-             * @description The number of tasks that have ended, but for which the framework has not yet acknowledged
-             *     the final Mesos status update.
+             * @description The number of ended tasks whose final Mesos status update the framework has not yet
+             *     acknowledged.
              */
             unacknowledged: number;
         };
-        /** @description A step of a workflow's run that waits for approval. */
+        /**
+         * @description A step that waits for a person's approval. The step belongs to a run of a workflow, and is shown
+         *     in the web console's list of runs.
+         */
         GateLine: {
             /** @description The run, for example `release.12`. */
             id: string;
@@ -2358,16 +2648,19 @@ export interface components {
             /** @description The owning project. */
             project: string;
             /**
-             * @description The waiting step. Its cells (one execution for each combination of its `matrix` values) are
-             *     left out.
+             * @description The status of the step that waits for approval. If the step runs once for each combination
+             *     of values in a `matrix`, the details of those executions are not included.
              */
             step: components["schemas"]["StepRow"];
         };
-        /** @description A dependency between two jobs: the job in `job` depends on the job in `needs`. */
+        /**
+         * @description One dependency in the graph of dependencies between jobs. It links two jobs: the dependent job
+         *     (the field `job`) needs another job, called the needed job (the field `needs`).
+         */
         GraphRow: {
             /** @description The name of the dependent job. */
             job: string;
-            /** @description The reason why the dependency is not met; empty if it is. */
+            /** @description The reason why the dependency is not met. Empty if the dependency is met. */
             message: string;
             /** @description Whether the dependency is met. */
             met: boolean;
@@ -2379,12 +2672,15 @@ export interface components {
             project: string;
             /**
              * @description The state that the needed job must reach before the dependent job starts: `started`,
-             *     `healthy` or `completed`. The value `with` instead means that the dependent job runs on the
-             *     same nodes as the needed job.
+             *     `healthy` or `completed`. The fourth possible value, `with`, is not a state. It means that
+             *     the dependent job runs on the same nodes as the needed job.
              */
             until: string;
         };
-        /** @description The secret with which programs start runs of a workflow. It is never shown again. */
+        /**
+         * @description The response to a request to create a webhook for a workflow. Programs use the webhook's secret
+         *     to start runs of the workflow. The secret is never shown again.
+         */
         HookCreated: {
             /** @description The path to which programs send a POST request. */
             path: string;
@@ -2392,8 +2688,8 @@ export interface components {
             secret: string;
         };
         /**
-         * @description The resources that were reserved and used over a period, as amounts multiplied by hours: 2 cores
-         *     for 3 hours are 6 core hours.
+         * @description The resources that were reserved and used over a period, in a usage report. Each amount is
+         *     multiplied by hours. For example, 2 cores for 3 hours are 6 core hours.
          */
         Hours: {
             /**
@@ -2408,7 +2704,8 @@ export interface components {
             core_hours_used: number;
             /**
              * Format: double
-             * @description The price of what was reserved.
+             * @description The cost of the reserved resources, at the hourly prices that an operator has set in the
+             *     cluster-wide variable `orch/prices`.
              */
             cost?: number | null;
             /**
@@ -2428,7 +2725,8 @@ export interface components {
             memory_gib_hours_used: number;
         };
         /**
-         * @description The last request of an image push: it makes a name refer to one image for each platform. The
+         * @description The request that completes the push of a container image to a project. The request gives one
+         *     name to a set of images. The set has one image for each platform, such as `linux/amd64`. The
          *     layers of these images must already be uploaded to the project.
          */
         ImagePush: {
@@ -2437,15 +2735,18 @@ export interface components {
             /** @description The name, with an optional tag. */
             name: string;
         };
-        /** @description What a client has to know before it builds an image for a project. */
+        /**
+         * @description The response that prepares a client for building a container image and pushing the image to a
+         *     project. The cluster's servers store pushed images, so no registry is needed.
+         */
         ImageTargets: {
             /** @description Whether the server is the local development cluster that `orch dev` starts. */
             is_dev: boolean;
             /** @description The names of the images that were pushed to the project, with their tags. */
             names: string[];
             /**
-             * @description The platforms of the nodes that have a container engine such as Docker, for example
-             *     `linux/amd64`.
+             * @description The platforms of the cluster's nodes, for example `linux/amd64`. Only nodes with a container
+             *     engine, such as Docker, are considered.
              */
             platforms: string[];
             /**
@@ -2455,8 +2756,10 @@ export interface components {
             refusal?: string | null;
         };
         /**
-         * @description A container image for one platform that was pushed to a project. The cluster's servers store
-         *     such images, so that no registry is needed. A name whose image has expired also gets a row.
+         * @description A row in the list of the container images that were pushed to a project. The cluster's servers
+         *     store pushed images, so no registry is needed. There is one row for each platform of an image.
+         *     An image's name can remain after the image has expired or was removed. Such a name also gets a
+         *     row.
          */
         ImageView: {
             /**
@@ -2477,13 +2780,13 @@ export interface components {
             /** @description The digest of the image's configuration (its OCI config). Empty if the image has expired. */
             digest: string;
             /**
-             * @description Whether the name still refers to this image. It no longer does, for example, after another
-             *     image was pushed under the same name.
+             * @description Whether the image's name still refers to this image. False, for example, after another image
+             *     was pushed under the same name.
              */
             is_current: boolean;
             /**
-             * @description The jobs that use the image in a version or a workflow run that the cluster still stores.
-             *     Jobs that the caller may not read are left out.
+             * @description The jobs that use the image. A job is listed if one of its stored versions or stored
+             *     workflow runs uses the image. Jobs that the caller may not read are left out.
              */
             jobs: string[];
             /** @description The name under which the image was pushed. */
@@ -2491,8 +2794,9 @@ export interface components {
             /** @description The image's platform, for example `linux/amd64`. Empty if the image has expired. */
             platform: string;
             /**
-             * @description What is wrong with the image, and the remedy. The text is written to follow the image's
-             *     name, with which it forms a sentence.
+             * @description What is wrong with the image, and the remedy. The text is a sentence without its subject,
+             *     which is the image's name. For example, the text may begin with
+             *     `has expired or was removed`.
              */
             problem?: string | null;
             /** @description The owning project. */
@@ -2500,12 +2804,18 @@ export interface components {
             /** @description The time of the push. */
             pushed_at: components["schemas"]["Time"];
         };
-        /** @description An import from ZooKeeper. */
+        /**
+         * @description One import in the web console's list of imports. An import copies the data of a ZooKeeper
+         *     ensemble into orch.
+         */
         ImportLine: components["schemas"]["ZkImportRow"] & {
             /** @description The operator's next step, in words. */
             next_step: string;
         };
-        /** @description All imports from ZooKeeper. */
+        /**
+         * @description The data of the web console's page that lists all imports. An import copies the data of a
+         *     ZooKeeper ensemble into orch. The server sends this data and its updates over a WebSocket.
+         */
         ImportsView: {
             /** @description The imports, by name. */
             imports: {
@@ -2513,18 +2823,20 @@ export interface components {
             };
         };
         /**
-         * @description Work on volumes that is in progress: a move to another node, a run of a backup, or an operation
-         *     (a restore, upload, removal or recovery).
+         * @description One entry in a response that lists the work in progress on volumes. The work is a move to
+         *     another node, a run of a backup, or an operation. An operation is background work of one of
+         *     these kinds: restoring volumes from a backup or an uploaded file, removing volumes, or
+         *     recovering the missing data of volumes.
          */
         InProgressRow: {
             /**
              * Format: int64
-             * @description The ID of the move, the run or the operation.
+             * @description The ID of the move, the backup run or the operation.
              */
             id: number;
             /** @description The kind of the work. */
             kind: components["schemas"]["VolumeWorkKind"];
-            /** @description Its progress, or what it waits for, in words. */
+            /** @description The progress of the work, or what the work waits for, in words. */
             message: string;
             /** @description The node on which the work changes volumes; absent for a backup. */
             node?: string | null;
@@ -2540,22 +2852,23 @@ export interface components {
             phase: string;
             /** @description The project of the work. */
             project: string;
-            /** @description The time when it began. */
+            /** @description The time when the work began. */
             started_at: components["schemas"]["Time"];
             /** @description The names of the affected volumes, or for a run of a backup, the backup's name. */
             what: string;
         };
         /**
-         * @description An incident: a series of failures of one job's tasks. It ends after 15 minutes without a
-         *     failure.
+         * @description An incident, as the API returns it. An incident is a series of failures of one job's tasks. It
+         *     ends after 15 minutes without a failure.
          */
         IncidentRow: {
             /** @description The allocation of the last failure. */
             allocation: string;
             /**
              * Format: int32
-             * @description The number of failures in the incident. These are tasks that exited with a failure or could
-             *     not start, and child processes of tasks that were killed for lack of memory.
+             * @description The number of failures in the incident. A failure is counted when a task exits with an
+             *     error, or can't start. A failure is also counted when a task's child process is killed for
+             *     lack of memory.
              */
             failures: number;
             /** @description The time of the first failure. */
@@ -2569,13 +2882,16 @@ export interface components {
             job: string;
             /** @description The time of the last failure. */
             last_at: components["schemas"]["Time"];
-            /** @description The command that shows the output at the time of the last failure. */
+            /**
+             * @description A suggested command for reading the logs. The command shows what the failed task wrote at
+             *     the time of the last failure.
+             */
             next_step: components["schemas"]["NextStep"];
             /** @description The node of the last failure. */
             node: string;
             /**
-             * @description Whether the incident is not over yet: the job should be running, and its last failure was
-             *     less than 15 minutes ago.
+             * @description Whether the incident is still going on. True if the job is supposed to be running, and the
+             *     last failure was less than 15 minutes ago.
              */
             ongoing: boolean;
             /**
@@ -2584,8 +2900,8 @@ export interface components {
              */
             oom_kills: number;
             /**
-             * @description The last lines that the task wrote before the incident's last failure. They are included
-             *     only in the status of a job, and there only for the job's newest incident.
+             * @description The last lines that the task wrote before the incident's last failure. Only a job's status
+             *     includes these lines, and only for the job's newest incident.
              */
             output_tail: string;
             /** @description The owning project. */
@@ -2601,13 +2917,13 @@ export interface components {
             version: number;
         };
         /**
-         * @description An issuer: an external identity provider that the cluster trusts, either by OpenID Connect or as
-         *     a CA of client certificates.
+         * @description A response that describes an issuer. An issuer is an external identity provider that the cluster
+         *     trusts. An issuer is either an OpenID Connect provider or a CA of client certificates.
          */
         IssuerRow: {
-            /** @description The time when the issuer was last written. */
+            /** @description The time when the issuer's settings were last saved. */
             changed_at: components["schemas"]["Time"];
-            /** @description The caller that last wrote the issuer. */
+            /** @description The caller that last saved the issuer's settings. */
             changed_by: string;
             /**
              * @description The issuer's name, which role bindings use as ISSUER in `user:ISSUER/NAME` and
@@ -2618,19 +2934,21 @@ export interface components {
             settings: components["schemas"]["IssuerSettings"];
         };
         /**
-         * @description The settings of an issuer, which is an external identity provider that the cluster trusts. Set
-         *     `url` for OpenID Connect, or `client_ca` for client certificates.
+         * @description The settings of an issuer, in a request or a response. An issuer is an external identity
+         *     provider that the cluster trusts. Set `url` for OpenID Connect, or `client_ca` for client
+         *     certificates.
          */
         IssuerSettings: {
             /**
-             * @description The value that the claim `aud` must have in a JWT of this issuer that a program sends to the
-             *     API. If absent, such JWTs are not accepted.
+             * @description The value that the claim `aud` must have when a program sends one of this issuer's JWTs
+             *     directly to the API. If no value is set, the API does not accept JWTs that are sent this
+             *     way.
              * @default null
              */
             audience: string | null;
             /**
-             * @description The CA certificates (PEM) with which orch verifies the issuer's HTTPS server [default: those
-             *     that the host of the orch server trusts].
+             * @description The CA certificates (PEM) with which orch verifies the issuer's HTTPS server [default: the
+             *     CA certificates that are trusted on the orch server's host].
              * @default null
              */
             ca: string | null;
@@ -2655,13 +2973,14 @@ export interface components {
              */
             groups_claim: string | null;
             /**
-             * @description The separator of groups in a string claim [default: the string is one group].
+             * @description The separator between group names, if the claim with the user's groups is a single string
+             *     [default: the string is one group].
              * @default null
              */
             groups_separator: string | null;
             /**
-             * @description Claims that each of the issuer's tokens must have: a map from the claim's name to a pattern
-             *     that its value must match.
+             * @description The claims that each of the issuer's tokens must have. Each key is the name of a claim. The
+             *     value is a pattern that the claim must match.
              * @default {}
              */
             require: {
@@ -2688,7 +3007,7 @@ export interface components {
              */
             user_claim: string | null;
         };
-        /** @description The result of a change to a job. */
+        /** @description The response to a request that changes one job, for example to scale or stop it. */
         JobChanged: {
             /** @description Whether anything changed. */
             changed: boolean;
@@ -2702,30 +3021,36 @@ export interface components {
              */
             version: number;
             /**
-             * @description Warnings about how the change affects the job's volumes, its migrations (batch jobs that
-             *     must succeed before it starts), and the other jobs that were submitted together with it.
+             * @description Warnings about side effects of the change. A warning can concern the job's volumes, the
+             *     job's migrations, or other jobs that were submitted together with this job. A migration is a
+             *     batch job that must succeed before this job starts.
              */
             warnings?: string[];
         };
-        /** @description A job in a list. */
+        /** @description One job in the web console's list of jobs, with its resource usage and its last deployment. */
         JobLine: components["schemas"]["JobRow"] & {
             deployment?: components["schemas"]["DeploymentRow"] | null;
             /** @description The resource usage of all replicas of the job. */
             used: components["schemas"]["Used"];
         };
-        /** @description What submitting a job file would change for one of its jobs. */
+        /**
+         * @description The plan for one job of a job file. A plan is a dry run that shows what submitting a job file
+         *     would change.
+         */
         JobPlan: {
             /**
-             * @description What the submission would do to the job: `create` it, `update` it, `start` it again because
-             *     it is stopped or finished, or nothing (`none`).
+             * @description What the submission would do to the job. `create`: the job is new. `update`: the job would
+             *     change. `start`: the job is stopped or finished, and would start again. `none`: nothing
+             *     would change.
              */
             action: string;
             /** @description The changed fields. */
             changes: components["schemas"]["FieldChange"][];
             /**
-             * @description The images that the job would run on the first nodes on which it would be placed. For a
-             *     workflow, or for replicas that would get no node, the images are those on the nodes that
-             *     could run them. Image names that are resolved at a registry at each start are left out.
+             * @description The container images that the job would run, for each node. The list covers the nodes on
+             *     which the first replicas would be placed. For a workflow, or for replicas that get no node,
+             *     the list covers the nodes that could run the job. The list omits any image whose name orch
+             *     looks up at a registry each time a task starts.
              */
             images?: components["schemas"]["PlannedImage"][];
             /** @description Whether the change would apply without replacing the replicas that are running. */
@@ -2733,8 +3058,8 @@ export interface components {
             /** @description The job's name in its project. */
             job: string;
             /**
-             * @description The job's named volumes that the cluster has no record of, and that start empty unless their
-             *     node has them already.
+             * @description The job's named volumes that are new to the cluster. Such a volume starts empty, unless a
+             *     volume of that name already exists on the node where the job runs.
              */
             new_volumes?: string[];
             /** @description Replicas that would be placed, at once or step by step. */
@@ -2743,7 +3068,7 @@ export interface components {
             project: string;
             /** @description Allocations that would be stopped. */
             stops: components["schemas"]["PlannedStop"][];
-            /** @description The job's type: `service`, `batch` or `system`. */
+            /** @description The job's type: `service`, `batch`, `system` or `workflow`. */
             type: string;
             unplaced?: components["schemas"]["Unplaced"] | null;
             /**
@@ -2759,7 +3084,7 @@ export interface components {
             /** @description Warnings, for example that no node fits the job. */
             warnings: string[];
         };
-        /** @description A job in a list. */
+        /** @description The summary of a job, as the list of jobs returns it. */
         JobRow: {
             /** @description The time of the last change by a user. */
             changed_at: components["schemas"]["Time"];
@@ -2768,8 +3093,8 @@ export interface components {
             /**
              * Format: int32
              * @description The number of replicas that the job should have. For a system job, this is the number of
-             *     suitable nodes. For a workflow, it is the number of runs that have not ended, and for a
-             *     Mesos framework the number of its tasks that have not ended.
+             *     suitable nodes. For a workflow, this is the number of runs that have not ended. For a Mesos
+             *     framework, this is the number of tasks that have not ended.
              */
             desired: number;
             /**
@@ -2779,7 +3104,8 @@ export interface components {
             exited?: number;
             /**
              * Format: int32
-             * @description Replicas that failed, or were rescheduled after a failure and are not healthy yet.
+             * @description The number of failing replicas. A replica counts if it has failed. A replica that was
+             *     rescheduled after a failure also counts, until it is healthy.
              */
             failing: number;
             /**
@@ -2788,15 +3114,15 @@ export interface components {
              */
             healthy: number;
             /**
-             * @description A summary of the job's ongoing incident, which is a series of failures of its tasks. It is
-             *     no longer reported after 15 minutes without a failure.
+             * @description A summary of the job's ongoing incident. An incident is a series of failures of the job's
+             *     tasks. The summary is absent once 15 minutes have passed without a failure.
              */
             incident?: string | null;
             /** @description The job's name in its project. */
             job: string;
             /**
-             * @description One line that says why some replicas are not ready. If there is no such reason, it has the
-             *     summary of recent failures that is also in `incident`. May be empty.
+             * @description One line that says why some replicas are not ready. If there is no such reason, the line
+             *     summarizes the job's recent failures. May be empty.
              */
             message: string;
             /**
@@ -2813,8 +3139,8 @@ export interface components {
             project: string;
             /**
              * Format: int64
-             * @description How often the job's replicas were restarted or rescheduled after a failure, since the job
-             *     was created.
+             * @description How often a failure has caused one of the job's replicas to be restarted or rescheduled. The
+             *     count starts when the job is created.
              */
             restarts?: number;
             /**
@@ -2837,12 +3163,15 @@ export interface components {
              *       `stopped`.
              */
             state: components["schemas"]["JobState"];
-            /** @description The job's type: `service`, `batch`, `system`, `workflow` or `framework`. */
+            /**
+             * @description The job's type: `service`, `batch`, `system`, `workflow` or `framework`. A job of the type
+             *     `framework` holds the tasks that an external Mesos scheduler launches.
+             */
             type: string;
             /**
              * Format: int32
-             * @description The number of replicas that have the job's current version, and are healthy or have exited
-             *     with code 0.
+             * @description The number of up-to-date replicas. Such a replica has the job's current version. In
+             *     addition, it is either healthy or has exited with code 0.
              */
             up_to_date: number;
             /**
@@ -2852,8 +3181,8 @@ export interface components {
             version: number;
         };
         /**
-         * @description The source that manages a job. A source is a Git repository that orch polls, and whose job files
-         *     it applies (GitOps).
+         * @description The source that manages a job, in a response about the job. A source is a Git repository whose
+         *     job files orch applies to a project (GitOps).
          */
         JobSource: {
             commit?: components["schemas"]["CommitRow"] | null;
@@ -2864,7 +3193,10 @@ export interface components {
              *     repository's definition again.
              */
             undoes_changes: boolean;
-            /** @description A warning about what happens to a change by hand. */
+            /**
+             * @description A warning about what happens if the job is changed by hand, instead of through the
+             *     repository.
+             */
             warning: string;
         };
         /**
@@ -2876,7 +3208,7 @@ export interface components {
          * @enum {string}
          */
         JobState: "pending" | "starting" | "updating" | "running" | "degraded" | "waiting" | "complete" | "exited" | "failed" | "stopping" | "stopped";
-        /** @description The status of a job. */
+        /** @description The response with the detailed status of one job. */
         JobStatus: components["schemas"]["JobRow"] & {
             /**
              * @description A row for each replica that the job should have, and for each allocation that is still
@@ -2888,16 +3220,18 @@ export interface components {
             autoscale?: components["schemas"]["AutoscaleStatus"] | null;
             blocked_by?: components["schemas"]["BlockingJob"] | null;
             /**
-             * @description Whether there is a version to roll back to: an earlier version that was healthy, and that
-             *     differs from the current one in what its replicas run.
+             * @description Whether there is a version to roll back to. Such a version is older than the current
+             *     version, and was healthy. Its replicas must also differ from those of the current version.
              */
             can_roll_back?: boolean;
             /** @description The job's latest deployments, newest first. */
             deployments?: components["schemas"]["DeploymentRow"][];
             /**
              * Format: int64
-             * @description If the current version was made by only scaling or resizing an earlier version, or by a
-             *     change of secrets, variables or dependencies, the number of that earlier version.
+             * @description The earlier version on which the current version is based. Since that earlier version, only
+             *     the job's number of replicas, resources, secrets, variables or dependencies have changed.
+             *     For example, if version 3 was submitted and version 4 only scaled the job, this is 3. Not
+             *     set if the current version itself changed anything else.
              */
             derived_from?: number | null;
             /** @description The job's ports that are exposed through proxies, and how they are reached. */
@@ -2905,7 +3239,10 @@ export interface components {
             /** @description The last failure of each failing replica; at most 50. */
             failures: components["schemas"]["Failure"][];
             framework?: components["schemas"]["FrameworkStatus"] | null;
-            /** @description The images that the image names of the job's current version resolved to. */
+            /**
+             * @description The exact container images that the job's current version uses. Each entry says which image
+             *     a name in the job file was resolved to.
+             */
             images?: components["schemas"]["PinnedImage"][];
             /**
              * @description The job's last incidents, newest first. An incident is a series of failures of the job's
@@ -2913,11 +3250,14 @@ export interface components {
              */
             incidents?: components["schemas"]["IncidentRow"][];
             /**
-             * @description Whether the job was stopped with a request to purge it, so that it will be deleted once its
+             * @description Whether the job is being purged. Such a job was stopped, and will be deleted once all of its
              *     allocations have ended.
              */
             purged: boolean;
-            /** @description The jobs of the same project that are restarted after each update of this one. */
+            /**
+             * @description The other jobs that orch restarts after each update of this job. They are in the same
+             *     project as this job.
+             */
             restarts_jobs?: string[];
             /** @description The last runs of a workflow, newest first. */
             runs?: components["schemas"]["RunRow"][];
@@ -2928,30 +3268,33 @@ export interface components {
             source?: components["schemas"]["JobSource"] | null;
             /** @description The current version as a job file, without passwords. */
             spec: Record<string, never>;
-            /** @description The entries of `warnings` that could only be detected after a replica had started. */
+            /**
+             * @description The warnings that could only be detected after a replica had started, for example that an
+             *     image is missing. The job's general list `warnings` includes these too.
+             */
             start_warnings?: string[];
             /**
-             * @description For a job that was submitted through the Marathon-compatible API, the fields of its Marathon
-             *     app or pod definition that orch does not apply as they were sent.
+             * @description The fields of the job's Marathon app or pod definition that orch does not apply exactly as
+             *     given. Present only if the job was submitted through the Marathon-compatible API.
              */
             unmet?: string[];
             unplaced?: components["schemas"]["Unplaced"] | null;
             /**
-             * @description The named volumes that the job's replicas use, with one row for the data of a volume on one
-             *     node. At most 20 rows are included.
+             * @description The named volumes that the job's replicas use. A volume has one row for each node that holds
+             *     data of the volume. At most 20 rows are included.
              */
             volumes?: components["schemas"]["JobVolume"][];
             /** @description Warnings about what may not work as expected, for example a volume that is not kept. */
             warnings?: string[];
         };
-        /** @description A version of a job. */
+        /** @description One version in a job's history. Each change of a job creates a new version. */
         JobVersionRow: {
             /** @description The time when the version was created. */
             at: components["schemas"]["Time"];
             /**
-             * @description The change that created the version: `created`, `updated`, `scaled`, `reverted`,
-             *     `rolled back`, `restarted`, `configured`, `secret changed`, `image changed`,
-             *     `dependency changed`, `resized`.
+             * @description The change that created the version: `created`, `updated`, `scaled`, `reverted` (after a
+             *     failed deployment), `rolled back`, `restarted`, `configured` (a variable that the job uses
+             *     has changed), `secret changed`, `image changed`, `dependency changed`, `resized`.
              */
             change: string;
             /** @description The changes since the previous version; empty for the oldest version kept. */
@@ -2965,15 +3308,17 @@ export interface components {
             /** @description Whether a rollback would return to this version if the request named no version. */
             is_rollback_target?: boolean;
             /**
-             * @description Warnings against rolling back to this version: it was part of a release (a submission of
-             *     several jobs together) that was undone, or its migration (a batch job that must succeed
-             *     before it starts) may not have run.
+             * @description Warnings against rolling back to this version. A warning says that the version was part of a
+             *     release that was undone, or that the version's migration may not have run. A release is a
+             *     submission of several jobs together. A migration is a batch job that must succeed before
+             *     this job starts.
              */
             rollback_warnings?: string[];
             /**
              * Format: int64
-             * @description If an earlier version runs exactly the same replicas as this one, for example because the
-             *     job was only scaled since, the number of the first such version.
+             * @description The earliest version whose replicas are configured exactly like the replicas of this
+             *     version. The number of replicas may differ. For example, if version 4 only scaled version 3,
+             *     then version 4 has the value 3. Not set if there is no such earlier version.
              */
             same_as?: number | null;
             /**
@@ -2987,9 +3332,12 @@ export interface components {
              */
             was_healthy?: boolean;
         };
-        /** @description A job. */
+        /**
+         * @description The data of the web console's page about one job. The server sends this data and its updates
+         *     over a WebSocket.
+         */
         JobView: {
-            /** @description The name of a service or system job in the cluster's DNS. */
+            /** @description The job's name in the cluster's DNS. Only services and system jobs have one. */
             dns_name?: string | null;
             /** @description The addresses of the job's ready replicas. */
             endpoints: components["schemas"]["Endpoint"][];
@@ -3010,7 +3358,7 @@ export interface components {
                 [key: string]: components["schemas"]["AllocationRow"];
             };
             /**
-             * @description The job's status. Its allocations are not included here, but in this view's field
+             * @description The job's status, without the list of allocations. The allocations are in the separate field
              *     `replicas`.
              */
             status: components["schemas"]["JobStatus"];
@@ -3019,12 +3367,15 @@ export interface components {
                 [key: string]: components["schemas"]["Used"];
             };
         };
-        /** @description The copy of a named volume that replicas of a job use. A copy is the volume's data on one node. */
+        /**
+         * @description The copy of a named volume that replicas of a job use, in a response about the job. A copy is
+         *     the volume's data on one node.
+         */
         JobVolume: {
             last_backup_at?: components["schemas"]["Time"] | null;
             /**
-             * @description The node from which the volume was moved, and which still has the old copy. Present only
-             *     while the job fails to come up after that move.
+             * @description The volume's previous node, which still has the old copy. Present only if the volume was
+             *     moved from that node, and the job has not become ready since.
              */
             moved_from?: string | null;
             /** @description The volume's name in the container engine, such as Docker. */
@@ -3033,20 +3384,26 @@ export interface components {
             node: string;
             /**
              * Format: int64
-             * @description The ID of the operation that is recovering the copy.
+             * @description The ID of the background operation that is recovering this copy's missing data.
              */
             recovery?: number | null;
             /** @description The copy's state, as in the list of volumes. */
             status: components["schemas"]["VolumeCopyState"];
         };
-        /** @description All jobs. */
+        /**
+         * @description The data of the web console's page that lists all jobs. The server sends this data and its
+         *     updates over a WebSocket.
+         */
         JobsView: {
             /** @description The jobs, by project and name. */
             jobs: {
                 [key: string]: components["schemas"]["JobLine"];
             };
         };
-        /** @description A new join token: the secret with which a new host joins the cluster. */
+        /**
+         * @description The response to a request to create a join token. A join token is the secret with which a new
+         *     host joins the cluster.
+         */
         JoinTokenCreated: {
             /** @description The time when the token expires. */
             expires_at: components["schemas"]["Time"];
@@ -3062,7 +3419,10 @@ export interface components {
              */
             uses?: number | null;
         };
-        /** @description A request to create a join token: the secret with which a new host joins the cluster. */
+        /**
+         * @description A request to create a join token. A join token is the secret with which a new host joins the
+         *     cluster.
+         */
         JoinTokenRequest: {
             /** @description The role of the hosts that join with the token: `server`, `agent` or `proxy`. */
             role: string;
@@ -3077,49 +3437,56 @@ export interface components {
             uses?: number | null;
         };
         /**
-         * @description The ledger of a workflow's run: a hash-chained log of what has happened in the run, and who
-         *     caused it.
+         * @description A response with the ledger of a workflow's run. The ledger is a hash-chained log of what has
+         *     happened in the run, and who caused it.
          */
         Ledger: {
             /** @description The entries, oldest first. */
             entries: components["schemas"]["LedgerRow"][];
-            /** @description The hash of the last entry, which covers all before it. */
+            /**
+             * @description The hash of the ledger's last entry. Since the entries are chained, this hash also covers
+             *     all earlier entries.
+             */
             hash: string;
             /** @description The name of the server that sent this response. */
             server: string;
         };
         /**
-         * @description An entry in the ledger of a workflow's run, which is the hash-chained log of what has happened
-         *     in the run.
+         * @description An entry in the ledger of a workflow's run, in a response. The ledger is a hash-chained log of
+         *     what has happened in the run.
          */
         LedgerRow: {
             /** @description The time of the entry. */
             at: components["schemas"]["Time"];
             /** @description The actor: who or what caused the entry; may be empty. */
             by?: string;
-            /** @description The SHA-256 digest of the previous entry's hash and of this entry. */
+            /**
+             * @description The SHA-256 digest that is calculated over two inputs: the previous entry's hash, and this
+             *     entry.
+             */
             hash: string;
-            /** @description A stable code for `text`, if it has one. */
+            /** @description A stable, machine-readable code for the details of what happened, if they have a code. */
             reason_code?: string | null;
             /**
-             * @description The step that the entry is about, with the number of its matrix cell if it has one; absent
-             *     if the entry is about the whole run.
+             * @description The name of the step that the entry is about. If the step executes once for each combination
+             *     of values in a `matrix`, the number of the execution is included. Absent if the entry is
+             *     about the whole run.
              */
             step?: string;
-            /** @description Details; may be empty. */
+            /** @description The details of what happened, in words. It may be empty. */
             text?: string;
             /** @description The kind of the entry: what happened, in one word. */
             what: string;
         };
         /**
-         * @description A WebSocket message of a live view, which keeps the data of one page of the web console up to
-         *     date.
+         * @description A message that the server sends for a live view. A live view is the data of one page of the web
+         *     console. The server keeps that data up to date over a WebSocket.
          */
         LiveMessage: {
             /**
-             * @description The complete data of the view. It is sent as the first message, and again if the client has
-             *     fallen behind. If the view can't be provided, this is an object whose field `problem` says
-             *     why.
+             * @description The complete data of the view. The server sends the complete data as the first message, and
+             *     again if the client has fallen behind. If the server can't provide the view, the data is an
+             *     object with the field `problem`, which gives the reason.
              */
             whole: Record<string, never>;
         } | {
@@ -3127,17 +3494,20 @@ export interface components {
             change: Record<string, never>;
         };
         /**
-         * @description A line of a task's output, sent as one line of `application/x-ndjson`. If the output of an
-         *     allocation can't be read completely, its last line has `error` instead of text. If the
-         *     allocation's log no longer exists, the servers first send the last lines that they have kept of
-         *     it, without `at` and `stream`, and then the line with `error`.
+         * @description One entry in the response to a request for logs, sent as one line of `application/x-ndjson`.
+         *     Usually it is a line of a task's output. It can also be a notice in the field `note`, or an
+         *     error in the field `error`. If an allocation's output can't be read completely, the last entry
+         *     for that allocation is an error. The servers keep a copy of the last lines of a log. If the log
+         *     no longer exists, the response has those lines and then the error. Those lines have no timestamp
+         *     or stream name.
          */
         LogLine: {
             /** @description The line's timestamp: RFC 3339 with nanoseconds. */
             at?: string;
             /**
-             * @description Whether the line does not match the search itself, and is sent only as context of a nearby
-             *     match. This occurs only if the request asked for context lines with `before` or `after`.
+             * @description Whether this is a context line. A context line does not match the search, and is sent only
+             *     because a nearby line matches. This occurs only if the request asked for context lines with
+             *     `before` or `after`.
              */
             context?: boolean;
             /** @description The reason why the allocation's output can't be read any further. Absent on ordinary lines. */
@@ -3152,7 +3522,7 @@ export interface components {
              *     Set only on a line that has a `note` or an `error` instead of output.
              */
             gone?: boolean;
-            /** @description The allocation. */
+            /** @description The ID of the allocation that wrote the line, for example `a17`. */
             id?: string;
             /**
              * Format: int32
@@ -3166,8 +3536,8 @@ export interface components {
             /** @description The text without its line ending; invalid UTF-8 is replaced. */
             line?: string;
             /**
-             * @description Whether the text was split because it is longer than 64 KiB. If true, it continues in the
-             *     next log line of the same task and stream.
+             * @description Whether the text was split because it is longer than 64 KiB. If true, the text continues in
+             *     the next log line of the same task and stream.
              */
             more?: boolean;
             /** @description The node. */
@@ -3175,8 +3545,9 @@ export interface components {
             /** @description A notice instead of output, for example that the replica is unreachable for now. */
             note?: string | null;
             /**
-             * @description Which lines were left out of the result: `earlier` or `later` ones. Present only on a line
-             *     that has a notice in `note` instead of output.
+             * @description Which lines are missing from an incomplete result. `earlier` means lines before the returned
+             *     ones, and `later` means lines after the returned ones. Present only in the notice that
+             *     reports the incomplete result.
              */
             omitted?: string | null;
             /** @description The project. */
@@ -3186,40 +3557,52 @@ export interface components {
             /** @description The task. */
             task?: string;
         };
-        /** @description A request to finish a login. */
+        /**
+         * @description A request to finish a login through an OpenID Connect provider. The client sends it after the
+         *     provider has redirected the user's browser back.
+         */
         LoginAnswer: {
             /**
              * @description The query string of the URL to which the identity provider redirected the browser, without
              *     the leading `?`.
              */
             answer: string;
-            /** @description The issuer, as in the request that began the login. */
+            /** @description The name of the OpenID Connect provider, as in the request that began the login. */
             issuer: string;
             /** @description The redirect URL, as in the request that began the login. */
             redirect_uri: string;
             /** @description The ticket that was returned when the login began. */
             ticket: string;
         };
-        /** @description A login that has begun. */
+        /**
+         * @description The response to a request to begin a login through an OpenID Connect provider. The user
+         *     continues in a browser.
+         */
         LoginBegun: {
-            /** @description A secret that the client keeps until it finishes the login. */
+            /** @description A secret that the client keeps, and sends back in the request that finishes the login. */
             ticket: string;
             /** @description The URL of the identity provider's login page, which the user opens in a browser. */
             url: string;
         };
-        /** @description The issuers (OpenID Connect providers) that users can log in with. */
+        /**
+         * @description A response that lists the issuers with which users can log in. These issuers are external OpenID
+         *     Connect providers.
+         */
         LoginChoices: {
             /** @description Whether this server supports logins by the OAuth device flow, at `/v1/login/device`. */
             device_flow?: boolean;
             /** @description The names of the issuers. */
             issuers: string[];
         };
-        /** @description A login that has succeeded. */
+        /**
+         * @description The response to a successful login through an OpenID Connect provider. It has the user's new API
+         *     token.
+         */
         LoginFinished: components["schemas"]["TokenCreated"] & {
             /** @description A warning that the login's token may lack some of the user's groups, with the reason. */
             warning?: string | null;
         };
-        /** @description A request to begin a login. */
+        /** @description A request to begin a user's login in a browser, through an OpenID Connect provider. */
         LoginRequest: {
             /** @description The name of the issuer (OpenID Connect provider) to log in with. */
             issuer: string;
@@ -3227,18 +3610,20 @@ export interface components {
             redirect_uri: string;
         };
         /**
-         * @description Which data to keep if a volume was being moved back to a node that still had its outdated data,
-         *     and the cluster has lost the outcome of that move. `finish` replaces the outdated data with the
-         *     moved data; `cancel` keeps the outdated data, and deletes the moved data.
+         * @description Which data to keep, in a request that chooses the data for a volume's jobs. This choice is
+         *     needed if the volume was being moved back to an earlier node, and the cluster has lost the
+         *     outcome of that move. That node then has both its outdated data and the moved data. `finish`
+         *     replaces the outdated data with the moved data. `cancel` keeps the outdated data, and deletes
+         *     the moved data.
          * @enum {string}
          */
         LostMoveEnd: "finish" | "cancel";
         /**
-         * @description A page of orch's manual. If the request has the parameter `search`, each row is instead a
-         *     section of a page that matches the search.
+         * @description A row in the list of the pages of orch's built-in manual. If the request has the parameter
+         *     `search`, each row is instead a section that matches the search.
          */
         ManualRow: {
-            /** @description Other names of the page. */
+            /** @description Alternative names by which the page can also be requested. */
             aliases?: string[];
             /** @description The page's name, which you can pass to the command `orch help`. */
             page: string;
@@ -3254,11 +3639,14 @@ export interface components {
             /** @description The page's title. */
             title: string;
         };
-        /** @description The connections from the replicas of a job to one destination. */
+        /**
+         * @description The network connections from the replicas of one job to one destination, on the cluster map. The
+         *     map shows the nodes, the replicas on them, and the network connections between jobs.
+         */
         MapConnection: {
             /**
-             * @description The job that opens the connections. It is the placeholder `(proxy)` for connections that
-             *     come through a proxy from clients that are not known to be a job.
+             * @description The job that opens the connections. The value is the placeholder `(proxy)` if clients
+             *     connect through a proxy, and orch can't tell to which job these clients belong.
              */
             job: string;
             /**
@@ -3273,13 +3661,14 @@ export interface components {
             project: string;
             /**
              * Format: int64
-             * @description The number of connections that were closed in the last minute. For busy replicas, the true
-             *     number may be higher.
+             * @description The number of connections that were closed in the last minute. If the job's replicas are
+             *     busy, the true number may be higher than this count.
              */
             recent?: number;
             /**
-             * @description The destination: `PROJECT/JOB`, an address outside of the cluster, or `(proxy)` if the service
-             *     behind a proxy is not known.
+             * @description The destination of the connections: a job as `PROJECT/JOB`, or an address outside of the
+             *     cluster. It is `(proxy)` if the connections go to a proxy, and orch doesn't know to which
+             *     service the proxy forwards them.
              */
             to: string;
             /**
@@ -3290,7 +3679,10 @@ export interface components {
             /** @description Whether some of the connections pass through a proxy. */
             via_proxy?: boolean;
         };
-        /** @description A replica on the web console's map of the cluster. */
+        /**
+         * @description A replica on the cluster map in the web console. The map shows the nodes, the replicas on them,
+         *     and the network connections between jobs.
+         */
         MapDot: {
             /**
              * Format: int32
@@ -3310,7 +3702,10 @@ export interface components {
              */
             version: number;
         };
-        /** @description A node on the web console's map of the cluster. */
+        /**
+         * @description A node on the cluster map in the web console. The map shows the nodes, the replicas on them, and
+         *     the network connections between jobs.
+         */
         MapHost: {
             /**
              * Format: int64
@@ -3326,16 +3721,22 @@ export interface components {
             state: components["schemas"]["NodeRowState"];
             used?: components["schemas"]["Used"] | null;
         };
-        /** @description A node. */
+        /**
+         * @description A node on the cluster map. The map shows the nodes, the replicas on them, and the network
+         *     connections between jobs.
+         */
         MapNode: {
             /** @description The node's name. */
             name: string;
             /** @description The node's state, as in the list of nodes. */
             state: components["schemas"]["NodeRowState"];
         };
-        /** @description A replica. */
+        /**
+         * @description A replica on the cluster map. The map shows the nodes, the replicas on them, and the network
+         *     connections between jobs.
+         */
         MapReplica: {
-            /** @description The allocation. */
+            /** @description The ID of the replica's allocation, for example `a17`. */
             id: string;
             /**
              * Format: int32
@@ -3356,20 +3757,27 @@ export interface components {
              */
             version: number;
         };
-        /** @description The nodes, replicas and connections at one point in time. */
+        /**
+         * @description The response with the cluster map at one point in time. The map shows the nodes, the replicas on
+         *     them, and the network connections between jobs.
+         */
         MapReply: {
-            /** @description The time of the sample that this map shows. The cluster is sampled every 15 seconds. */
+            /** @description The point in time that this map shows. orch records the data for the map every 15 seconds. */
             at: components["schemas"]["Time"];
             /** @description Open and recent connections between jobs. */
             connections: components["schemas"]["MapConnection"][];
-            /** @description The reasons why data is missing. */
+            /** @description The reasons why data is missing from the map. */
             gaps?: string[];
             /** @description The nodes, ordered by name. */
             nodes: components["schemas"]["MapNode"][];
             /** @description The replicas, ordered by project, job and number. */
             replicas: components["schemas"]["MapReplica"][];
         };
-        /** @description The nodes, their replicas, and the connections between jobs. */
+        /**
+         * @description The data of the cluster map in the web console. The map shows the nodes, the replicas on them,
+         *     and the network connections between jobs. The server sends this data and its updates over a
+         *     WebSocket.
+         */
         MapView: {
             /** @description Open connections between jobs. */
             connections: components["schemas"]["MapConnection"][];
@@ -3386,28 +3794,28 @@ export interface components {
             nodes: {
                 [key: string]: components["schemas"]["MapHost"];
             };
-            /** @description Whether replicas of the largest jobs are left out, because there are too many. */
-            truncated?: boolean;
             /**
-             * @description The jobs, as `PROJECT/JOB`, that have an ongoing incident: their tasks have failed within
-             *     the last 15 minutes.
+             * @description Whether the map is incomplete because there are too many replicas. If so, replicas of the
+             *     largest jobs are left out.
              */
+            truncated?: boolean;
+            /** @description The jobs in which a task has failed within the last 15 minutes. Each entry is `PROJECT/JOB`. */
             unstable: string[];
         };
-        /** @description Warnings about how orch's Marathon-compatible API is being used. */
+        /** @description The response with warnings about how orch's Marathon-compatible API is being used. */
         MarathonStatus: {
             /**
-             * @description The callers that used the Marathon-compatible API without a token in the last day, the
-             *     latest first. Seeing them requires the permission `read:server`.
+             * @description The callers that used the Marathon-compatible API without a token in the last day. The most
+             *     recent caller comes first. You need the permission `read:server` to see this list.
              */
             anonymous: components["schemas"]["AnonymousCaller"][];
             /**
-             * @description The jobs whose Marathon app or pod definition has fields that orch does not apply as they
-             *     were sent. Each is named in the form that the command `orch status` accepts.
+             * @description The jobs for which orch does not apply the Marathon app or pod definition exactly as sent.
+             *     Each entry is a job's name, in the form that the command `orch status` accepts.
              */
             unmet: string[];
         };
-        /** @description The result of a change to several messages. */
+        /** @description The response to a request that changes several messages of a topic. A topic is a message queue. */
         MessageCount: {
             /**
              * Format: int64
@@ -3415,17 +3823,22 @@ export interface components {
              */
             count: number;
         };
-        /** @description The cluster-wide limit for the size of the messages in all topics (message queues), in bytes. */
+        /**
+         * @description A response with the cluster-wide limit for the total size of stored messages, in bytes. The
+         *     limit covers all topics, which are orch's message queues.
+         */
         MessageLimitRow: {
             /**
              * Format: int64
-             * @description The total usage in bytes from which the cluster counts as nearly full. From then on, a
-             *     project can add messages only while it uses less than `share`.
+             * @description The threshold, in bytes of stored messages, at which the cluster counts as nearly full.
+             *     While the cluster is nearly full, a project can add messages only if the project uses less
+             *     than its allowance (the field `share`).
              */
             nearly_full: number;
             /**
              * Format: int64
-             * @description The bytes that each project may use even when the cluster is nearly full.
+             * @description The bytes of messages that each project may store even when the cluster-wide limit is nearly
+             *     reached.
              */
             share: number;
             /**
@@ -3440,16 +3853,19 @@ export interface components {
             used: number;
         };
         /**
-         * @description A request to change the cluster-wide limit for the size of the messages in all topics (message
-         *     queues).
+         * @description A request to change the cluster-wide limit for the total size of stored messages. The limit
+         *     covers all topics, which are orch's message queues.
          */
         MessageLimitSettings: {
-            /** @description The new limit, for example `2Gi`. A lower one removes no message. */
+            /** @description The new limit, for example `2Gi`. Lowering the limit does not remove stored messages. */
             size: string;
         };
-        /** @description Messages that were read without consuming them. */
+        /**
+         * @description A response with messages of a topic. A topic is a message queue. Reading messages in this way
+         *     does not consume them.
+         */
         MessageList: {
-            /** @description The messages, oldest first; empty at the end. */
+            /** @description The messages, oldest first; empty if there are no further messages to read. */
             items: components["schemas"]["MessageRow"][];
             /**
              * Format: int64
@@ -3458,8 +3874,9 @@ export interface components {
             next: number;
         };
         /**
-         * @description A message that is stored in a topic. It is a dead letter if a subscription has stopped
-         *     delivering it, because no consumer processed it.
+         * @description A message of a topic, in a response. A topic is a message queue. Handing the message to a
+         *     consumer is called a delivery. If no consumer processes the message, the message is set aside,
+         *     and is then called a dead letter.
          */
         MessageRow: {
             /** @description The time when the message was published. */
@@ -3469,8 +3886,8 @@ export interface components {
             /** @description The body in Base64, if it is not UTF-8. */
             body_base64?: string | null;
             /**
-             * @description Why the message became a dead letter: `timeout` (its last delivery was not acknowledged in
-             *     time), `nack` (the consumer rejected its last delivery) or `term` (the consumer asked for no
+             * @description Why the message became a dead letter: `timeout` (the last delivery was not acknowledged in
+             *     time), `nack` (the consumer rejected the last delivery) or `term` (the consumer asked for no
              *     further deliveries).
              */
             cause?: string | null;
@@ -3504,20 +3921,23 @@ export interface components {
              * @description The message's sequence number.
              */
             seq: number;
-            /** @description The message's subject. */
+            /**
+             * @description The message's subject. A subject is the address to which a message is published, as in NATS,
+             *     for example `orders.new`.
+             */
             subject: string;
         };
         /**
          * @description The phase of an import or a live migration of ZooKeeper data to orch. `following`: orch
          *     applies the ensemble's new transactions as they happen. `cut_over`: the copied tree has
-         *     replaced the one that orch serves to clients. `rolled_back`: clients have returned to the
-         *     ensemble.
+         *     replaced the one that orch serves to clients. `stopped`: an operator has to solve a problem.
+         *     `finished`: clients stay on orch. `rolled_back`: clients have returned to the ensemble.
          * @enum {string}
          */
         MigrationPhase: "copying" | "catching_up" | "following" | "cut_over" | "stopped" | "finished" | "rolled_back" | "aborted";
         /**
-         * @description The plan for moving a volume to another node, with all the volumes and jobs that have to move
-         *     with it.
+         * @description The plan for moving a volume to another node, in a response. It lists all volumes and jobs that
+         *     have to move together.
          */
         MovePlan: {
             /**
@@ -3546,15 +3966,15 @@ export interface components {
             to: string;
             /**
              * @description The volumes that move: the requested volume, and the other named volumes of the jobs that
-             *     move. A dry run also lists their anonymous volumes.
+             *     move. A dry run also lists those jobs' anonymous (unnamed) volumes.
              */
             volumes: components["schemas"]["PlannedVolume"][];
-            /** @description Warnings about what stays behind, or delays the move. */
+            /** @description Warnings about data that stays on the old node, and about anything that delays the move. */
             warnings: string[];
         };
         /**
-         * @description A request to move a volume's data to another node. The jobs that use the volume move too, with
-         *     their other volumes and the jobs that must run on the same node.
+         * @description A request to move a volume's data to another node. The jobs that use the volume move too, and
+         *     take their other volumes along. Any job that must share a node with those jobs also moves.
          */
         MoveRequest: {
             /** @description The bandwidth limit in bytes a second, for example `20Mi` [default: no limit]. */
@@ -3567,22 +3987,23 @@ export interface components {
             /** @description The node that has the volume. */
             from: string;
             /**
-             * @description Whether to write directly into the outdated data that an earlier move of these volumes left
-             *     on the new node. That saves the disk space for a second copy, but the outdated data is lost
-             *     if the move fails.
+             * @description Whether the move writes directly over outdated data on the new node. An earlier move of the
+             *     same volumes may have left such data there. That saves the disk space for a second copy, but
+             *     the outdated data is lost if the move fails.
              */
             overwrite?: boolean;
             /**
-             * @description Whether the request is about the volume for tasks that run as host processes. Needed only if
-             *     the node also has a container volume of the same name.
+             * @description A node can have two volumes of the same name: one for containers, and one for tasks that run
+             *     as host processes. True selects the one for host processes. Needed only if the node has
+             *     both.
              */
             process?: boolean;
             /** @description The new node. */
             to: string;
         };
         /**
-         * @description The move of a replica to another node. The replica's old allocation stops only after its
-         *     replacement is ready.
+         * @description One entry in the response to a rebalancing request: the move of a replica to another node. The
+         *     replica's old allocation stops only after its replacement is ready.
          */
         MoveRow: {
             /** @description The replica's current node. */
@@ -3604,13 +4025,14 @@ export interface components {
             why: string;
         };
         /**
-         * @description A request to change which project owns, or may use, a host name, URL path, volume, network or
-         *     job.
+         * @description A request to change which project owns or may use a name. A name is a host name, a URL path, a
+         *     volume, a network or a job.
          */
         NameRequest: {
             /**
-             * @description The change: `claim` makes the project the name's owner, `release` ends its ownership,
-             *     `share` lets another project use the name, and `unshare` ends that.
+             * @description The change to make. `claim` makes the project the name's owner. `release` ends the project's
+             *     ownership. `share` lets another project use the name. `unshare` withdraws that permission
+             *     from the other project.
              */
             action: string;
             /** @description The kind of the name. */
@@ -3618,14 +4040,15 @@ export interface components {
             /** @description The name. */
             name: string;
             /**
-             * @description The project with which to share the name or to stop sharing it, or `*` for all projects. It
-             *     applies only to the actions `share` and `unshare`.
+             * @description The other project in the actions `share` and `unshare`. That project gains or loses the
+             *     right to use the name. `*` means all projects. Other actions don't use this field.
              */
             with?: string | null;
         };
         /**
-         * @description A name that only one project can own: a host name, a URL path, a volume or a network, or a job
-         *     that is shared. Other projects can use the name only if its owner shares it with them.
+         * @description The ownership of a name, in the status of a project. A name is a host name, a URL path, a
+         *     volume, a network, or a shared job. Only one project can own a name. Another project can use the
+         *     name only if the owner shares the name with that project.
          */
         NameRow: {
             /** @description The kind of the name. */
@@ -3638,16 +4061,20 @@ export interface components {
              */
             owner: string;
             /**
-             * @description The other projects that may use the name, or `*` for all projects. Only the owner sees this
-             *     list: it is empty in the status of any other project.
+             * @description The other projects that may use the name, or `*` for all projects. The list is filled only
+             *     in the status of the project that owns the name. In the status of any other project, the
+             *     list is empty.
              */
             shared_with: string[];
         };
-        /** @description An allocation on a cluster network, which is an overlay network across nodes. */
+        /**
+         * @description An allocation that is attached to a cluster network. A cluster network is an overlay network
+         *     across nodes.
+         */
         NetworkMemberRow: {
             /**
-             * @description The allocation's IP address. It has the same address on all cluster networks that it has
-             *     joined.
+             * @description The allocation's IP address. An allocation that has joined several cluster networks has the
+             *     same address on all of these networks.
              */
             address: string;
             /** @description The further DNS names of the allocation on this network, besides the name of its job. */
@@ -3658,7 +4085,10 @@ export interface components {
             job: string;
             /** @description The allocation's node. */
             node: string;
-            /** @description Whether the job's name resolves to this allocation. */
+            /**
+             * @description Whether the allocation is ready for traffic. The job's DNS name leads only to allocations
+             *     that are ready.
+             */
             ready: boolean;
             /**
              * Format: int32
@@ -3667,16 +4097,18 @@ export interface components {
             replica: number;
         };
         /**
-         * @description A cluster network: an overlay network across nodes, which job files declare with
-         *     `scope: cluster`. The allocations on it are its members.
+         * @description A cluster network, as the API returns it. A cluster network is an overlay network across nodes.
+         *     Job files declare one with `scope: cluster`. The allocations on the network are called its
+         *     members.
          */
         NetworkRow: {
             /**
-             * @description The jobs from outside the network that may connect to its members, as `PROJECT/JOB`. Members
-             *     name them under `allow` in their job files.
+             * @description The jobs that are not on this network, but may connect to the network's allocations. Each
+             *     job is written as `PROJECT/JOB`. A job on the network grants such access with the key
+             *     `allow` in its job file.
              */
             allow: string[];
-            /** @description The allocations on the network, by address. */
+            /** @description The allocations on the network, ordered by their IP addresses. */
             members: components["schemas"]["NetworkMemberRow"][];
             /** @description The network's name in job files. */
             name: string;
@@ -3691,24 +4123,25 @@ export interface components {
             warnings: string[];
         };
         /**
-         * @description A service address: a stable IP address on a cluster network (an overlay network across nodes)
-         *     that leads to the ready replicas of a job.
+         * @description A service address on a cluster network. A service address is a stable IP address that leads to
+         *     the ready replicas of a job. A cluster network is an overlay network across nodes.
          */
         NetworkServiceRow: {
             /** @description The address. */
             address: string;
             /** @description The job's name. */
             job: string;
-            /** @description The names that resolve to the address. */
+            /** @description The DNS names that resolve to this service address. */
             names: string[];
             /**
              * Format: int32
-             * @description If the address belongs to a single replica, that replica's number; the address leads to it
-             *     while it is ready. Null if the address leads to all ready replicas of the job.
+             * @description The number of the replica, if this address is for a single replica. The address leads to
+             *     that replica while the replica is ready. Null if the address leads to all ready replicas of
+             *     the job.
              */
             replica?: number | null;
         };
-        /** @description A message to publish. */
+        /** @description One message in a request to publish to a topic. A topic is a message queue. */
         NewMessage: {
             /**
              * @description The body as text.
@@ -3716,7 +4149,7 @@ export interface components {
              */
             body: string | null;
             /**
-             * @description The body as any bytes in Base64, instead of `body`.
+             * @description The message's body in Base64, for binary data. Use this instead of the text field `body`.
              * @default null
              */
             body_base64: string | null;
@@ -3733,7 +4166,8 @@ export interface components {
                 [key: string]: string[];
             };
             /**
-             * @description The ID for deduplication: a further message with this ID is dropped.
+             * @description An ID for deduplication. The message is dropped if another message with the same ID was
+             *     published recently.
              * @default null
              */
             id: string | null;
@@ -3743,62 +4177,75 @@ export interface components {
              */
             key: string | null;
             /**
-             * @description The message's subject (its address, as in NATS), which must be one of the topic's subjects
+             * @description The message's subject. A subject is the address to which a message is published, as in NATS,
+             *     for example `orders.new`. It must be one of the subjects that the topic is set to store
              *     [default: the topic's first subject].
              * @default null
              */
             subject: string | null;
         };
-        /** @description A suggested command. */
+        /** @description A command that a response suggests to the user as the next step. */
         NextStep: {
             /** @description The command, as typed in a shell. */
             command: string;
             /** @description The effect of the command. */
             why: string;
         };
-        /** @description A node in a list. */
+        /** @description One node in the web console's list of nodes, with its resource usage. */
         NodeLine: components["schemas"]["NodeRow"] & {
             used?: components["schemas"]["Used"] | null;
         };
-        /** @description A node in a list. */
+        /** @description The summary of a node, as the list of nodes returns it. A node is a host that runs an agent. */
         NodeRow: {
             /** @description The address at which the node's ports are published. */
             address: string;
-            /** @description Reserved resources. */
+            /** @description The resources that the allocations on the node have reserved. */
             allocated: components["schemas"]["Resources"];
             /**
              * Format: int32
              * @description The number of allocations that have not ended.
              */
             allocations: number;
-            /** @description Detected attributes and those set by the operator. */
+            /**
+             * @description The node's attributes, by name. They include those that the agent has detected, and those
+             *     that the operator has set.
+             */
             attributes: {
                 [key: string]: string;
             };
-            /** @description The node's class, chosen by the operator; may be empty. */
+            /** @description The node's class. This is a label that the operator chooses to group nodes. May be empty. */
             class: string;
             /** @description Whether new work may be placed on the node. */
             eligible: boolean;
             /**
-             * @description The ID that is stored in the data directory of the node's agent, and identifies that
-             *     directory, as 16 hexadecimal digits.
+             * @description The ID that identifies the agent's data directory on this node, as 16 hexadecimal digits.
+             *     The ID is stored in that directory.
              */
             id: string;
             last_heard?: components["schemas"]["Time"] | null;
             /** @description The node's name, chosen by the operator. */
             name: string;
             probation_until?: components["schemas"]["Time"] | null;
-            /** @description The reason for the state; empty when ready. */
+            /** @description The reason why the node is in its current state. Empty if the node is ready. */
             reason: string;
-            /** @description A stable code for `reason`, if it has one. */
+            /**
+             * @description A stable, machine-readable code for the reason why the node is in its current state, if that
+             *     reason has a code.
+             */
             reason_code?: string | null;
             /** @description The time when the node first registered. */
             registered_at: components["schemas"]["Time"];
-            /** @description Total resources for jobs. */
+            /** @description The total resources that the node offers to jobs. */
             resources: components["schemas"]["Resources"];
-            /** @description Available runtimes: `docker`, `process`. */
+            /**
+             * @description The ways in which the node can run tasks: `docker` for containers, and `process` for
+             *     processes of the host.
+             */
             runtimes: string[];
-            /** @description The node's state; `degraded`: its host has a fault; `suspect`: heartbeats are missing. */
+            /**
+             * @description The node's state. `degraded` means that the node's host has a fault. `suspect` means that
+             *     heartbeats from the node's agent are missing, but the node does not count as lost yet.
+             */
             state: components["schemas"]["NodeRowState"];
             /** @description The time of the last change of the node's state. */
             state_since: components["schemas"]["Time"];
@@ -3806,37 +4253,40 @@ export interface components {
             version: string;
         };
         /**
-         * @description The state of a node. `ready`: its agent is connected. `probation`: it gets no new replicas
-         *     for a while, because it was lost too often or tasks failed to start on it. `degraded`: its
-         *     host has a fault, such as a nearly full disk. `draining`: its replicas are being moved away.
-         *     `suspect`: heartbeats are missing. `lost`: they have been missing for longer than the node
-         *     timeout. `left`: its agent has stopped all tasks and signed off.
+         * @description The state of a node. `ready`: the node's agent is connected. `probation`: the node gets no
+         *     new replicas for a while, because the node was lost too often or tasks failed to start
+         *     there. `degraded`: the host has a fault, such as a nearly full disk. `draining`: the node's
+         *     replicas are being moved away. `suspect`: the agent's heartbeats are missing. `lost`: the
+         *     heartbeats have been missing for longer than the node timeout. `left`: the agent has stopped
+         *     all tasks and signed off.
          * @enum {string}
          */
         NodeRowState: "ready" | "probation" | "degraded" | "draining" | "suspect" | "lost" | "left";
-        /** @description The details of a node. */
+        /** @description The response with the details of one node. A node is a host that runs an agent. */
         NodeStatus: components["schemas"]["NodeRow"] & {
             /**
-             * @description The names of the features that the node's agent supports. Absent for agents up to version
-             *     0.4, and while the cluster uses a log format older than 5.
+             * @description The names of the features that the node's agent supports. Absent if the agent runs orch 0.4
+             *     or older. Also absent until the cluster uses storage format 5. The cluster has that format
+             *     once all servers run orch 0.5 or later.
              */
             capabilities?: string[] | null;
             drain?: components["schemas"]["DrainRow"] | null;
             /**
-             * @description Warnings about draining this node. They name the anonymous volumes that stay behind unless
-             *     the drain is requested with `move_volumes`, and the services that may get a different image
-             *     when they move to another node.
+             * @description Warnings about what would happen in a drain, which moves this node's replicas to other
+             *     nodes. Some warnings name anonymous (unnamed) volumes. Such volumes stay behind unless the
+             *     drain request sets `move_volumes`. Other warnings name services that may get a different
+             *     image on another node.
              */
             drain_warnings?: string[];
             /** @description The node's allocations that have not ended. */
             placed: components["schemas"]["AllocationRow"][];
-            /** @description First and last host port for jobs. */
+            /** @description The first and the last port of the range from which jobs get their ports on the node's host. */
             port_range: number[];
             usage?: components["schemas"]["NodeUsage"] | null;
-            /** @description Directories from which host paths may be mounted. */
+            /** @description The directories of the node's host under which jobs may mount files and directories. */
             volume_roots: string[];
         };
-        /** @description The resource usage of a node. */
+        /** @description The last measured resource usage of a node, in the node's status. */
         NodeUsage: {
             /**
              * Format: int32
@@ -3859,9 +4309,9 @@ export interface components {
              */
             memory_used: number;
         };
-        /** @description The resource usage of a node. */
+        /** @description The resource usage of one node, in a response. */
         NodeUse: {
-            /** @description Reserved resources. */
+            /** @description The resources that the allocations on the node have reserved. */
             allocated: components["schemas"]["Resources"];
             history?: components["schemas"]["UsageHistory"] | null;
             last_heard?: components["schemas"]["Time"] | null;
@@ -3873,15 +4323,18 @@ export interface components {
             state: components["schemas"]["NodeRowState"];
             usage?: components["schemas"]["NodeUsage"] | null;
         };
-        /** @description A node. */
+        /**
+         * @description The data of the web console's page about one node. The server sends this data and its updates
+         *     over a WebSocket.
+         */
         NodeView: {
             /** @description The replicas on the node, by allocation. */
             replicas: {
                 [key: string]: components["schemas"]["AllocationRow"];
             };
             /**
-             * @description The node's status. Its allocations are not included here, but in this view's field
-             *     `replicas`.
+             * @description The node's status, without the list of allocations. The allocations are in the separate
+             *     field `replicas`.
              */
             status: components["schemas"]["NodeStatus"];
             /** @description The resource usage of the replicas, by allocation. */
@@ -3889,34 +4342,42 @@ export interface components {
                 [key: string]: components["schemas"]["Used"];
             };
         };
-        /** @description All nodes. */
+        /**
+         * @description The data of the web console's page that lists all nodes. The server sends this data and its
+         *     updates over a WebSocket.
+         */
         NodesView: {
             /** @description The nodes, by name. */
             nodes: {
                 [key: string]: components["schemas"]["NodeLine"];
             };
         };
-        /** @description An entry in the history of an allocation. */
+        /**
+         * @description An entry in the history of an allocation. An allocation is one placement of a job's replica on a
+         *     node.
+         */
         NoteRow: {
             /** @description The time of the entry. */
             at: components["schemas"]["Time"];
-            /** @description A stable code for `text`, if it has one. */
+            /** @description A stable, machine-readable code for what the entry's `text` says, if there is one. */
             reason_code?: string | null;
             /** @description The text of the entry: what happened. */
             text: string;
         };
         /**
-         * @description The error with which a node's agent has answered an operation on volumes. A request that
-         *     waits for the operation gets the same value as `code` in its error response.
+         * @description The error that a node's agent returned when it was asked to remove a volume, or to accept
+         *     uploaded files for a volume. If an API request waits for that work, the field `code` of the
+         *     error response has the same value.
          * @enum {string}
          */
         OperationErrorCode: "not_found" | "agent_refused" | "agent_failed";
         /**
-         * @description An operation on volumes that is in progress or has ended recently: a restore from a backup, an
-         *     upload of a file, a removal, or a recovery of missing data.
+         * @description A response that describes an operation on volumes. An operation is background work of one of
+         *     these kinds: restoring volumes from a backup or an uploaded file, removing volumes, or
+         *     recovering the missing data of volumes. The operation is in progress, or has ended recently.
          */
         OperationRow: {
-            /** @description The caller that has requested it. */
+            /** @description The caller that has requested the operation. */
             by: string;
             /**
              * Format: int64
@@ -3937,7 +4398,7 @@ export interface components {
             kind: components["schemas"]["VolumeWorkKind"];
             /** @description The operation's progress, or what it waits for, in words. */
             message: string;
-            /** @description The node whose volumes it changes. */
+            /** @description The node on which the operation changes volumes. */
             node: string;
             /** @description Whether the operation is waiting because its node is lost. */
             node_lost?: boolean;
@@ -3946,8 +4407,8 @@ export interface components {
             /** @description The time when the operation began. */
             started_at: components["schemas"]["Time"];
             /**
-             * @description The operation's state. It has fully succeeded only if the state is `done` and none of its
-             *     volumes lists unreadable paths in `unread`.
+             * @description The operation's state. Even if the state is `done`, some files may not have been restored.
+             *     Each volume of the operation lists such files in the field `unread`.
              */
             status: components["schemas"]["OperationState"];
             /**
@@ -3956,19 +4417,26 @@ export interface components {
              */
             total_bytes?: number | null;
             /**
-             * @description The volumes that the operation changes. They become available to jobs all together or not at
-             *     all.
+             * @description The volumes that the operation changes. Either all of these volumes become available to
+             *     jobs, or none does.
              */
             volumes: components["schemas"]["OperationVolumeRow"][];
         };
         /**
-         * @description The state of an operation on volumes.
+         * @description The state of an operation on volumes. An operation is background work of one of these kinds:
+         *     restoring volumes from a backup or an uploaded file, removing volumes, or recovering the
+         *     missing data of volumes. `stopping`: the operation has failed or was cancelled, and waits
+         *     until the node's agent has stopped the work.
          * @enum {string}
          */
         OperationState: "running" | "stopping" | "done" | "failed" | "cancelled";
-        /** @description A volume that an operation (a restore, upload, removal or recovery) works on. */
+        /**
+         * @description One volume of an operation, in a response. An operation is background work of one of these
+         *     kinds: restoring volumes from a backup or an uploaded file, removing volumes, or recovering the
+         *     missing data of volumes.
+         */
         OperationVolumeRow: {
-            /** @description Whether the operation may have changed the volume before it failed or was cancelled. */
+            /** @description Whether the operation has failed or was cancelled, but may already have changed the volume. */
             in_doubt?: boolean;
             /** @description The volume's name in the container engine, such as Docker. */
             name: string;
@@ -3983,27 +4451,34 @@ export interface components {
              */
             unread_count?: number;
         };
-        /** @description The cluster at a glance. */
+        /**
+         * @description The data of the web console's overview page, which summarizes the whole cluster. The server
+         *     sends this data and its updates over a WebSocket.
+         */
         Overview: {
             /**
-             * @description The firing alerts, at most 50. Sorting the keys puts the most urgent alert first. Empty if
-             *     the caller lacks the permission read:alert.
+             * @description The firing alerts, at most 50. Sort the entries by key to get the most urgent alert first.
+             *     Empty if the caller lacks the permission read:alert.
              */
             alerts: {
                 [key: string]: components["schemas"]["AlertRow"];
             };
-            /** @description The problems that need attention. Sorting the keys puts the most urgent problem first. */
+            /**
+             * @description The problems that need attention. Sort the entries by key to get the most urgent problem
+             *     first.
+             */
             attention: {
                 [key: string]: components["schemas"]["Attention"];
             };
             capacity?: components["schemas"]["Capacity"] | null;
-            /** @description Active deployments. */
+            /** @description The deployments that have not finished, by deployment ID. */
             deployments: {
                 [key: string]: components["schemas"]["DeploymentRow"];
             };
             /**
              * Format: int32
-             * @description Number of imports from ZooKeeper in progress.
+             * @description The number of imports in progress. An import copies the data of a ZooKeeper ensemble into
+             *     orch.
              */
             imports: number;
             /**
@@ -4033,9 +4508,9 @@ export interface components {
             version: string;
         };
         /**
-         * @description The kind of a name that a project can own or share with other projects: a host name
-         *     (`host`), a URL path that is exposed without a host name (`path`), a named volume, a
-         *     network, or a job.
+         * @description The kind of a name that a project can own, or share with other projects. `host` is a host
+         *     name. `path` is a URL path that is exposed without a host name. The other kinds are a named
+         *     volume, a network and a job.
          * @enum {string}
          */
         OwnedNameKind: "host" | "path" | "volume" | "network" | "job";
@@ -4046,7 +4521,7 @@ export interface components {
                 /** @description The time since which the alert's condition holds. */
                 active_since: components["schemas"]["Time"];
                 /**
-                 * @description The alert's annotations, as of its last change of state. For a built-in rule, the
+                 * @description The annotations that the alert had when its state last changed. For a built-in rule, the
                  *     annotations `action` and `command` say what to do about the alert.
                  */
                 annotations: {
@@ -4070,7 +4545,8 @@ export interface components {
                 severity: string;
                 /**
                  * Format: int64
-                 * @description The ID of the silence that mutes the alert's notifications, if there is one.
+                 * @description The ID of the silence that matches the alert, if there is one. A silence mutes the
+                 *     notifications of matching alerts for some time.
                  */
                 silence?: number | null;
                 /**
@@ -4079,11 +4555,15 @@ export interface components {
                  */
                 state: components["schemas"]["AlertState"];
                 /**
-                 * @description A short text about the alert: the first of its annotations `summary`, `description` and
-                 *     `message` that exists. If it has none of them, its labels as text.
+                 * @description A short text about the alert. It is taken from the annotation `summary`, `description` or
+                 *     `message`, in this order of preference. Without these annotations, it lists the alert's
+                 *     labels.
                  */
                 summary: string;
-                /** @description The reason why the alert's notifications are held back; empty if they are not. */
+                /**
+                 * @description The reason why no notifications are sent for the alert at present, for example that the
+                 *     alert is silenced. Empty if nothing holds the notifications back.
+                 */
                 suppressed: string;
                 /**
                  * @description The value of the rule's PromQL expression at the alert's last change of state. Empty for a
@@ -4109,7 +4589,7 @@ export interface components {
                 file: string;
                 /** @description How long the rule's condition must hold before its alert fires, for example `5m`. */
                 for: string;
-                /** @description The rule's group; empty for a built-in rule. */
+                /** @description The name of the rule's group in its Prometheus rule file. Empty for a built-in rule. */
                 group: string;
                 /** @description The rule's health: `ok`, `err`, or `unknown` before its first evaluation. */
                 health: string;
@@ -4117,14 +4597,17 @@ export interface components {
                 labels: {
                     [key: string]: string;
                 };
-                /** @description The reason why the rule fails; empty if it does not. */
+                /** @description The reason why the evaluation of the rule fails. Empty if it does not fail. */
                 last_error: string;
                 /**
                  * @description The name of the alerts that the rule raises. For a recording rule, the name of the metric
                  *     series that it records.
                  */
                 name: string;
-                /** @description The project of the rule's file; null for the cluster's rules and built-in ones. */
+                /**
+                 * @description The project that owns the rule's file. Null if the file belongs to the whole cluster, or if
+                 *     the rule is built into orch.
+                 */
                 project?: string | null;
                 /** @description The rule's state. */
                 state: components["schemas"]["AlertRuleState"];
@@ -4141,19 +4624,22 @@ export interface components {
                 /** @description The node's address, at which the allocation's ports are published. */
                 address?: string | null;
                 /**
-                 * @description The Mesos task ID of the container, if Mesos started it and orch adopted it while it was
-                 *     running.
+                 * @description The ID that the allocation's container had as a task in Mesos. Present only for an adopted
+                 *     container, which Mesos started and orch then took over without a restart.
                  */
                 adopted_task_id?: string | null;
                 /**
                  * @description The latest results of the allocation's health and readiness checks. Empty if the job has no
-                 *     checks, or if they have no results yet.
+                 *     checks, or if the checks have no results yet.
                  */
                 checks?: components["schemas"]["CheckRow"][];
                 /** @description The container ID of the allocation's first task, or `pid:N` for a process. */
                 container_id?: string | null;
                 created_at?: components["schemas"]["Time"] | null;
-                /** @description Whether the allocation has failed and will not be rescheduled. */
+                /**
+                 * @description Whether orch has given up on the replica: this allocation has failed, and orch will not try
+                 *     to place the replica again.
+                 */
                 gave_up?: boolean;
                 /** @description The allocation's health: `healthy`, `unhealthy` or `unknown`. */
                 health: string;
@@ -4166,13 +4652,20 @@ export interface components {
                 index: number;
                 /** @description The job's name in its project. */
                 job: string;
-                /** @description The allocation's task ID, if a Mesos framework has launched it. */
+                /**
+                 * @description The allocation's Mesos task ID. Present only if a Mesos framework has launched the
+                 *     allocation.
+                 */
                 mesos_task_id?: string | null;
-                /** @description The allocation's current activity or error, or why it is not placed; may be empty. */
+                /**
+                 * @description The allocation's current activity or error, in words. If the replica has no node yet, the
+                 *     text says why. May be empty.
+                 */
                 message: string;
                 /**
-                 * @description The reason why the replica is being moved to another node. This allocation runs until its
-                 *     replacement there is ready. Absent if the replica is not being moved.
+                 * @description The reason why the replica is being moved to another node. This allocation keeps running
+                 *     until the new allocation on the other node is ready. Absent if the replica is not being
+                 *     moved.
                  */
                 moving?: string | null;
                 /**
@@ -4183,15 +4676,16 @@ export interface components {
                 /** @description The node; absent if the replica is not placed. */
                 node?: string | null;
                 /**
-                 * @description For each port that is reached at an address other than the node's, that address, by port
-                 *     name.
+                 * @description The addresses of those ports that are not reached at the node's address. Each key is a
+                 *     port's name, and its value is the address at which that port is reached.
                  */
                 port_addresses?: {
                     [key: string]: string;
                 };
                 /**
-                 * @description The host port of each port that the job file names, by port name. If the allocation is only
-                 *     on cluster networks (overlay networks across nodes), these are the ports in the container.
+                 * @description The port numbers at which the allocation is reached, by the port's name in the job file.
+                 *     Usually these are ports of the node. If the allocation is attached only to cluster networks
+                 *     (overlay networks across nodes), the numbers are those of the ports inside the container.
                  */
                 ports: {
                     [key: string]: number;
@@ -4200,13 +4694,16 @@ export interface components {
                 project: string;
                 /** @description Whether the allocation receives traffic. */
                 ready?: boolean;
-                /** @description A stable, machine-readable code for the text in `message`, if there is one. */
+                /**
+                 * @description A stable, machine-readable code for the allocation's current activity or error, or for why
+                 *     it is not placed. The field `message` says the same in words. Not every message has a code.
+                 */
                 reason_code?: string | null;
                 /**
                  * Format: int32
-                 * @description How often the replica was restarted or rescheduled in this version of the job, counted over
-                 *     this allocation and its earlier ones. Absent if that equals `restarts`, which counts only
-                 *     this allocation, or if the allocation has ended.
+                 * @description How often the replica was restarted or rescheduled while it ran this version of the job. The
+                 *     count includes the replica's earlier allocations. Absent if the count equals this
+                 *     allocation's own number of restarts, or if this allocation has ended.
                  */
                 replica_restarts?: number | null;
                 /**
@@ -4232,19 +4729,22 @@ export interface components {
             items: {
                 /**
                  * Format: int32
-                 * @description The number of the cell (one combination of the step's `matrix` values), from 0. Absent if
-                 *     the step has no matrix.
+                 * @description The number of the cell that stored the files, from 0. A cell is one combination of the
+                 *     step's `matrix` values. Absent if the step has no matrix.
                  */
                 cell?: number | null;
-                /** @description The reason why the files can't be listed: they are lost, or their servers are unreachable. */
+                /**
+                 * @description The reason why the files can't be listed. Either the files are lost, or the servers that
+                 *     store them are unreachable.
+                 */
                 error?: string | null;
                 /** @description The stored files and symbolic links, by path. */
                 files: components["schemas"]["ArtifactFile"][];
                 /** @description The step. */
                 step: string;
                 /**
-                 * @description Whether there are more files than `files` lists. A download of the artifacts as a tar
-                 *     archive has all of them.
+                 * @description Whether this entry lists only some of the step's files. To get all files, download the
+                 *     artifacts as a tar archive.
                  */
                 truncated: boolean;
             }[];
@@ -4273,19 +4773,21 @@ export interface components {
             /** @description The rows, in the list's order. */
             items: {
                 /**
-                 * @description The backup's author: the last caller that created or replaced the backup and gave the
-                 *     repository's password. Not set if that caller is unknown.
+                 * @description The backup's author. A caller becomes the author by giving the repository's password in a
+                 *     request that creates or replaces the backup. Not set if the author is unknown.
                  */
                 author?: string | null;
                 /**
-                 * @description The warnings that another cluster writes to the same repository, or that old snapshots are
-                 *     kept until an operator accepts their expiry. Each is in `warnings` too.
+                 * @description Warnings about the removal of old snapshots. For example, another cluster may write to the
+                 *     same repository. Or old snapshots may be kept until an operator confirms their removal. The
+                 *     backup's general list `warnings` includes these warnings too.
                  */
                 expiry_warnings?: string[];
                 last_success_at?: components["schemas"]["Time"] | null;
                 /**
-                 * @description The volumes in which a run has found much less data than in earlier snapshots, which
-                 *     suggests a loss of data. Each also has a message in `warnings`.
+                 * @description The volumes that seem to have lost data. In each of these volumes, a run of the backup has
+                 *     found much less data than earlier snapshots have. The backup's list `warnings` also reports
+                 *     each such volume in words.
                  */
                 losses?: components["schemas"]["BackupLossRow"][];
                 /** @description The backup's current problem; may be empty. */
@@ -4306,8 +4808,8 @@ export interface components {
                 /** @description The backup's state; `pending` before its first run. */
                 status: components["schemas"]["BackupState"];
                 /**
-                 * @description The volumes that the backup saves, with one row for each node that has data of a volume. The
-                 *     row that was last saved longest ago comes first.
+                 * @description The volumes that the backup saves. A volume has one row for each node that holds data of the
+                 *     volume. The row whose data was saved longest ago comes first.
                  */
                 volumes: components["schemas"]["BackupVolumeRow"][];
                 /** @description Warnings about what the backup does not protect. */
@@ -4336,9 +4838,9 @@ export interface components {
                 /** @description The reason why the certificate authority has not issued the certificate. */
                 problem?: string | null;
                 /**
-                 * @description The state of the certificate. If the host name has no certificate yet, or its renewal has
-                 *     begun, this is the state of the request for a new one (the ACME order). It is `skipped` if
-                 *     orch requests no certificate for the name.
+                 * @description The state of the certificate. While orch is obtaining or renewing the certificate, the value
+                 *     is instead the state of orch's request to the certificate authority. The value is `skipped`
+                 *     if orch requests no certificate for the host name.
                  */
                 state?: components["schemas"]["CertificateState"];
                 valid_until?: components["schemas"]["Time"] | null;
@@ -4369,20 +4871,22 @@ export interface components {
             /** @description The rows, in the list's order. */
             items: {
                 /**
-                 * @description If the deployment was reverted, the reason why it failed: the text of `reason` without the
-                 *     part that reports the revert.
+                 * @description The reason why the deployment failed. Present only if the job was reverted to an earlier
+                 *     version after the failure. The text does not mention the revert.
                  */
                 cause?: string | null;
                 /** @description The time of the last change of the deployment's status. */
                 changed_at: components["schemas"]["Time"];
                 /**
-                 * @description If the deployment has failed, the last failure of up to 3 of its replicas, each with its
-                 *     last lines of output. Left out in lists of deployments.
+                 * @description The failures of replicas, if the deployment has failed. At most 3 replicas are listed. Each
+                 *     entry has the replica's last failure and last lines of output. This field is left out in
+                 *     lists of deployments.
                  */
                 failures?: components["schemas"]["Failure"][];
                 /**
                  * Format: int64
-                 * @description The last healthy version before the new one; absent if there was none.
+                 * @description The job's last healthy version before this deployment. Absent if the job had no healthy
+                 *     version.
                  */
                 from?: number | null;
                 /** @description The deployment's ID, for example `d17`; never reused. */
@@ -4390,8 +4894,10 @@ export interface components {
                 /** @description The job's name in its project. */
                 job: string;
                 /**
-                 * @description Whether the deployment is waiting to be promoted, because all its canaries are ready, or, in
-                 *     a blue-green deployment, all replicas of the new version.
+                 * @description Whether the deployment is waiting to be promoted. Promotion lets the deployment replace the
+                 *     remaining old replicas. A canary deployment waits for promotion once all canaries are ready.
+                 *     Canaries are the first replicas of the new version. A blue-green deployment waits for
+                 *     promotion once all replicas of the new version are ready.
                  */
                 needs_promotion: boolean;
                 progress?: components["schemas"]["DeploymentProgress"] | null;
@@ -4400,7 +4906,10 @@ export interface components {
                 promoted_at?: components["schemas"]["Time"] | null;
                 /** @description The reason why the deployment is in this status; may be empty. */
                 reason: string;
-                /** @description A stable code for `reason`, if it has one. */
+                /**
+                 * @description A stable, machine-readable code for why the deployment is in its status. The field `reason`
+                 *     says the same in words. Not every reason has a code.
+                 */
                 reason_code?: string | null;
                 /**
                  * @description If this deployment failed and was reverted, the ID of the deployment that returns the job to
@@ -4408,8 +4917,8 @@ export interface components {
                  */
                 reverted_by?: string | null;
                 /**
-                 * @description If this deployment returns the job to an earlier version after a failed deployment, the ID
-                 *     of the failed deployment.
+                 * @description The ID of the failed deployment that this deployment undoes. Present only if this deployment
+                 *     returns the job to an earlier version after such a failure.
                  */
                 reverts?: string | null;
                 /** @description When the version was submitted. */
@@ -4436,13 +4945,13 @@ export interface components {
                 /** @description The job. */
                 job: string;
                 /**
-                 * @description What the job may keep, in words. The text is written to follow the job's name, with which it
-                 *     forms a sentence.
+                 * @description The setting that the job may keep, as a phrase about the job, for example
+                 *     `uses the network of the host`.
                  */
                 keeps: string;
                 /**
                  * @description The permission that would be needed to submit a new job with the same setting. Empty if the
-                 *     exception is the use of a name, such as a host name, that another project owns.
+                 *     exception lets the job use something that another project owns, such as a host name.
                  */
                 permission: string;
                 /** @description The job's project. */
@@ -4473,13 +4982,13 @@ export interface components {
                 /** @description The digest of the image's configuration (its OCI config). Empty if the image has expired. */
                 digest: string;
                 /**
-                 * @description Whether the name still refers to this image. It no longer does, for example, after another
-                 *     image was pushed under the same name.
+                 * @description Whether the image's name still refers to this image. False, for example, after another image
+                 *     was pushed under the same name.
                  */
                 is_current: boolean;
                 /**
-                 * @description The jobs that use the image in a version or a workflow run that the cluster still stores.
-                 *     Jobs that the caller may not read are left out.
+                 * @description The jobs that use the image. A job is listed if one of its stored versions or stored
+                 *     workflow runs uses the image. Jobs that the caller may not read are left out.
                  */
                 jobs: string[];
                 /** @description The name under which the image was pushed. */
@@ -4487,8 +4996,9 @@ export interface components {
                 /** @description The image's platform, for example `linux/amd64`. Empty if the image has expired. */
                 platform: string;
                 /**
-                 * @description What is wrong with the image, and the remedy. The text is written to follow the image's
-                 *     name, with which it forms a sentence.
+                 * @description What is wrong with the image, and the remedy. The text is a sentence without its subject,
+                 *     which is the image's name. For example, the text may begin with
+                 *     `has expired or was removed`.
                  */
                 problem?: string | null;
                 /** @description The owning project. */
@@ -4505,12 +5015,12 @@ export interface components {
             items: {
                 /**
                  * Format: int64
-                 * @description The ID of the move, the run or the operation.
+                 * @description The ID of the move, the backup run or the operation.
                  */
                 id: number;
                 /** @description The kind of the work. */
                 kind: components["schemas"]["VolumeWorkKind"];
-                /** @description Its progress, or what it waits for, in words. */
+                /** @description The progress of the work, or what the work waits for, in words. */
                 message: string;
                 /** @description The node on which the work changes volumes; absent for a backup. */
                 node?: string | null;
@@ -4526,7 +5036,7 @@ export interface components {
                 phase: string;
                 /** @description The project of the work. */
                 project: string;
-                /** @description The time when it began. */
+                /** @description The time when the work began. */
                 started_at: components["schemas"]["Time"];
                 /** @description The names of the affected volumes, or for a run of a backup, the backup's name. */
                 what: string;
@@ -4538,9 +5048,9 @@ export interface components {
         Page_IssuerRow: {
             /** @description The rows, in the list's order. */
             items: {
-                /** @description The time when the issuer was last written. */
+                /** @description The time when the issuer's settings were last saved. */
                 changed_at: components["schemas"]["Time"];
-                /** @description The caller that last wrote the issuer. */
+                /** @description The caller that last saved the issuer's settings. */
                 changed_by: string;
                 /**
                  * @description The issuer's name, which role bindings use as ISSUER in `user:ISSUER/NAME` and
@@ -4564,8 +5074,8 @@ export interface components {
                 /**
                  * Format: int32
                  * @description The number of replicas that the job should have. For a system job, this is the number of
-                 *     suitable nodes. For a workflow, it is the number of runs that have not ended, and for a
-                 *     Mesos framework the number of its tasks that have not ended.
+                 *     suitable nodes. For a workflow, this is the number of runs that have not ended. For a Mesos
+                 *     framework, this is the number of tasks that have not ended.
                  */
                 desired: number;
                 /**
@@ -4575,7 +5085,8 @@ export interface components {
                 exited?: number;
                 /**
                  * Format: int32
-                 * @description Replicas that failed, or were rescheduled after a failure and are not healthy yet.
+                 * @description The number of failing replicas. A replica counts if it has failed. A replica that was
+                 *     rescheduled after a failure also counts, until it is healthy.
                  */
                 failing: number;
                 /**
@@ -4584,15 +5095,15 @@ export interface components {
                  */
                 healthy: number;
                 /**
-                 * @description A summary of the job's ongoing incident, which is a series of failures of its tasks. It is
-                 *     no longer reported after 15 minutes without a failure.
+                 * @description A summary of the job's ongoing incident. An incident is a series of failures of the job's
+                 *     tasks. The summary is absent once 15 minutes have passed without a failure.
                  */
                 incident?: string | null;
                 /** @description The job's name in its project. */
                 job: string;
                 /**
-                 * @description One line that says why some replicas are not ready. If there is no such reason, it has the
-                 *     summary of recent failures that is also in `incident`. May be empty.
+                 * @description One line that says why some replicas are not ready. If there is no such reason, the line
+                 *     summarizes the job's recent failures. May be empty.
                  */
                 message: string;
                 /**
@@ -4609,8 +5120,8 @@ export interface components {
                 project: string;
                 /**
                  * Format: int64
-                 * @description How often the job's replicas were restarted or rescheduled after a failure, since the job
-                 *     was created.
+                 * @description How often a failure has caused one of the job's replicas to be restarted or rescheduled. The
+                 *     count starts when the job is created.
                  */
                 restarts?: number;
                 /**
@@ -4633,12 +5144,15 @@ export interface components {
                  *       `stopped`.
                  */
                 state: components["schemas"]["JobState"];
-                /** @description The job's type: `service`, `batch`, `system`, `workflow` or `framework`. */
+                /**
+                 * @description The job's type: `service`, `batch`, `system`, `workflow` or `framework`. A job of the type
+                 *     `framework` holds the tasks that an external Mesos scheduler launches.
+                 */
                 type: string;
                 /**
                  * Format: int32
-                 * @description The number of replicas that have the job's current version, and are healthy or have exited
-                 *     with code 0.
+                 * @description The number of up-to-date replicas. Such a replica has the job's current version. In
+                 *     addition, it is either healthy or has exited with code 0.
                  */
                 up_to_date: number;
                 /**
@@ -4657,9 +5171,9 @@ export interface components {
                 /** @description The time when the version was created. */
                 at: components["schemas"]["Time"];
                 /**
-                 * @description The change that created the version: `created`, `updated`, `scaled`, `reverted`,
-                 *     `rolled back`, `restarted`, `configured`, `secret changed`, `image changed`,
-                 *     `dependency changed`, `resized`.
+                 * @description The change that created the version: `created`, `updated`, `scaled`, `reverted` (after a
+                 *     failed deployment), `rolled back`, `restarted`, `configured` (a variable that the job uses
+                 *     has changed), `secret changed`, `image changed`, `dependency changed`, `resized`.
                  */
                 change: string;
                 /** @description The changes since the previous version; empty for the oldest version kept. */
@@ -4673,15 +5187,17 @@ export interface components {
                 /** @description Whether a rollback would return to this version if the request named no version. */
                 is_rollback_target?: boolean;
                 /**
-                 * @description Warnings against rolling back to this version: it was part of a release (a submission of
-                 *     several jobs together) that was undone, or its migration (a batch job that must succeed
-                 *     before it starts) may not have run.
+                 * @description Warnings against rolling back to this version. A warning says that the version was part of a
+                 *     release that was undone, or that the version's migration may not have run. A release is a
+                 *     submission of several jobs together. A migration is a batch job that must succeed before
+                 *     this job starts.
                  */
                 rollback_warnings?: string[];
                 /**
                  * Format: int64
-                 * @description If an earlier version runs exactly the same replicas as this one, for example because the
-                 *     job was only scaled since, the number of the first such version.
+                 * @description The earliest version whose replicas are configured exactly like the replicas of this
+                 *     version. The number of replicas may differ. For example, if version 4 only scaled version 3,
+                 *     then version 4 has the value 3. Not set if there is no such earlier version.
                  */
                 same_as?: number | null;
                 /**
@@ -4709,8 +5225,8 @@ export interface components {
                 /** @description The body in Base64, if it is not UTF-8. */
                 body_base64?: string | null;
                 /**
-                 * @description Why the message became a dead letter: `timeout` (its last delivery was not acknowledged in
-                 *     time), `nack` (the consumer rejected its last delivery) or `term` (the consumer asked for no
+                 * @description Why the message became a dead letter: `timeout` (the last delivery was not acknowledged in
+                 *     time), `nack` (the consumer rejected the last delivery) or `term` (the consumer asked for no
                  *     further deliveries).
                  */
                 cause?: string | null;
@@ -4744,7 +5260,10 @@ export interface components {
                  * @description The message's sequence number.
                  */
                 seq: number;
-                /** @description The message's subject. */
+                /**
+                 * @description The message's subject. A subject is the address to which a message is published, as in NATS,
+                 *     for example `orders.new`.
+                 */
                 subject: string;
             }[];
             /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
@@ -4755,11 +5274,12 @@ export interface components {
             /** @description The rows, in the list's order. */
             items: {
                 /**
-                 * @description The jobs from outside the network that may connect to its members, as `PROJECT/JOB`. Members
-                 *     name them under `allow` in their job files.
+                 * @description The jobs that are not on this network, but may connect to the network's allocations. Each
+                 *     job is written as `PROJECT/JOB`. A job on the network grants such access with the key
+                 *     `allow` in its job file.
                  */
                 allow: string[];
-                /** @description The allocations on the network, by address. */
+                /** @description The allocations on the network, ordered by their IP addresses. */
                 members: components["schemas"]["NetworkMemberRow"][];
                 /** @description The network's name in job files. */
                 name: string;
@@ -4782,41 +5302,53 @@ export interface components {
             items: {
                 /** @description The address at which the node's ports are published. */
                 address: string;
-                /** @description Reserved resources. */
+                /** @description The resources that the allocations on the node have reserved. */
                 allocated: components["schemas"]["Resources"];
                 /**
                  * Format: int32
                  * @description The number of allocations that have not ended.
                  */
                 allocations: number;
-                /** @description Detected attributes and those set by the operator. */
+                /**
+                 * @description The node's attributes, by name. They include those that the agent has detected, and those
+                 *     that the operator has set.
+                 */
                 attributes: {
                     [key: string]: string;
                 };
-                /** @description The node's class, chosen by the operator; may be empty. */
+                /** @description The node's class. This is a label that the operator chooses to group nodes. May be empty. */
                 class: string;
                 /** @description Whether new work may be placed on the node. */
                 eligible: boolean;
                 /**
-                 * @description The ID that is stored in the data directory of the node's agent, and identifies that
-                 *     directory, as 16 hexadecimal digits.
+                 * @description The ID that identifies the agent's data directory on this node, as 16 hexadecimal digits.
+                 *     The ID is stored in that directory.
                  */
                 id: string;
                 last_heard?: components["schemas"]["Time"] | null;
                 /** @description The node's name, chosen by the operator. */
                 name: string;
                 probation_until?: components["schemas"]["Time"] | null;
-                /** @description The reason for the state; empty when ready. */
+                /** @description The reason why the node is in its current state. Empty if the node is ready. */
                 reason: string;
-                /** @description A stable code for `reason`, if it has one. */
+                /**
+                 * @description A stable, machine-readable code for the reason why the node is in its current state, if that
+                 *     reason has a code.
+                 */
                 reason_code?: string | null;
                 /** @description The time when the node first registered. */
                 registered_at: components["schemas"]["Time"];
-                /** @description Total resources for jobs. */
+                /** @description The total resources that the node offers to jobs. */
                 resources: components["schemas"]["Resources"];
-                /** @description Available runtimes: `docker`, `process`. */
+                /**
+                 * @description The ways in which the node can run tasks: `docker` for containers, and `process` for
+                 *     processes of the host.
+                 */
                 runtimes: string[];
-                /** @description The node's state; `degraded`: its host has a fault; `suspect`: heartbeats are missing. */
+                /**
+                 * @description The node's state. `degraded` means that the node's host has a fault. `suspect` means that
+                 *     heartbeats from the node's agent are missing, but the node does not count as lost yet.
+                 */
                 state: components["schemas"]["NodeRowState"];
                 /** @description The time of the last change of the node's state. */
                 state_since: components["schemas"]["Time"];
@@ -4830,7 +5362,7 @@ export interface components {
         Page_OperationRow: {
             /** @description The rows, in the list's order. */
             items: {
-                /** @description The caller that has requested it. */
+                /** @description The caller that has requested the operation. */
                 by: string;
                 /**
                  * Format: int64
@@ -4851,7 +5383,7 @@ export interface components {
                 kind: components["schemas"]["VolumeWorkKind"];
                 /** @description The operation's progress, or what it waits for, in words. */
                 message: string;
-                /** @description The node whose volumes it changes. */
+                /** @description The node on which the operation changes volumes. */
                 node: string;
                 /** @description Whether the operation is waiting because its node is lost. */
                 node_lost?: boolean;
@@ -4860,8 +5392,8 @@ export interface components {
                 /** @description The time when the operation began. */
                 started_at: components["schemas"]["Time"];
                 /**
-                 * @description The operation's state. It has fully succeeded only if the state is `done` and none of its
-                 *     volumes lists unreadable paths in `unread`.
+                 * @description The operation's state. Even if the state is `done`, some files may not have been restored.
+                 *     Each volume of the operation lists such files in the field `unread`.
                  */
                 status: components["schemas"]["OperationState"];
                 /**
@@ -4870,8 +5402,8 @@ export interface components {
                  */
                 total_bytes?: number | null;
                 /**
-                 * @description The volumes that the operation changes. They become available to jobs all together or not at
-                 *     all.
+                 * @description The volumes that the operation changes. Either all of these volumes become available to
+                 *     jobs, or none does.
                  */
                 volumes: components["schemas"]["OperationVolumeRow"][];
             }[];
@@ -4884,7 +5416,7 @@ export interface components {
             items: {
                 /** @description The sending node. */
                 from: string;
-                /** @description The problem, and its likely cause. */
+                /** @description What is wrong with the connection between the two nodes, and the likely cause. */
                 problem?: string | null;
                 /**
                  * Format: int64
@@ -4892,8 +5424,9 @@ export interface components {
                  */
                 round_trip_micros?: number | null;
                 /**
-                 * @description The node to which the test traffic was sent. It is the sending node itself if the fault is
-                 *     within that node's host. Null if the test could not run.
+                 * @description The node to which the test traffic was sent. If the test has found a fault on the sending
+                 *     node itself, the value is instead the name of the sending node. Null if the test could not
+                 *     run.
                  */
                 to?: string | null;
             }[];
@@ -4908,11 +5441,16 @@ export interface components {
                 policy: string;
                 /** @description The project to whose jobs the policy applies. Absent if it applies to all projects. */
                 project?: string | null;
-                /** @description The policy's rules. */
+                /**
+                 * @description The policy's rules. Each rule is an object as in the policy's file, for example
+                 *     `{"min_replicas": 2}`. A rule may have the key `message`, with a text to show when the rule
+                 *     refuses a job.
+                 */
                 rules: Record<string, never>[];
                 /**
-                 * @description The external image scanner that must approve each image of a job, if the policy has one: its
-                 *     `url`, its `timeout`, and in `silent` whether to `allow` or `refuse` if it does not answer.
+                 * @description The external image scanner that must approve each image of a job, if the policy has a
+                 *     scanner. The object has the keys `url`, `timeout` and `silent`. The key `silent` says what
+                 *     orch does with the job if the scanner gives no valid answer: `allow` or `refuse`.
                  */
                 scanner?: Record<string, never> | null;
             }[];
@@ -4923,17 +5461,23 @@ export interface components {
         Page_PoolRow: {
             /** @description The rows, in the list's order. */
             items: {
-                /** @description How long a node may take to join, to stop, or to reconnect. */
+                /**
+                 * @description How long orch waits for a requested node to join the cluster, for a node to stop, or for a
+                 *     lost node to reconnect.
+                 */
                 boot_timeout: string;
                 /** @description The nodes that the provider is asked to start. */
                 booting: string[];
-                /** @description The class of the pool's nodes. */
+                /**
+                 * @description The node class that defines the pool. A class is a label that you give to a node by starting
+                 *     the agent with the flag `--class`. All nodes of this class belong to the pool.
+                 */
                 class: string;
                 /** @description How long the drain of an unneeded node may take before orch cancels the drain. */
                 drain_timeout: string;
                 /** @description How long replicas must wait for a node before orch requests more nodes. */
                 grow_after: string;
-                /** @description The reason why the pool grows, or does not. */
+                /** @description An explanation of why the pool is adding nodes, or why it is not. */
                 growth: string;
                 /**
                  * @description The batch job that orch runs to start or stop the pool's hosts. Absent if a webhook does
@@ -4950,15 +5494,15 @@ export interface components {
                 nodes: string[];
                 /** @description How long a node must be unneeded before orch drains it to shrink the pool. */
                 shrink_after: string;
-                /** @description The reason why the pool shrinks, or does not. */
+                /** @description An explanation of why the pool is removing nodes, or why it is not. */
                 shrinking: string;
                 /** @description The pool's state. */
                 state: components["schemas"]["PoolRowState"];
                 /** @description The nodes that the provider is asked to stop. */
                 stopping: string[];
                 /**
-                 * @description The number of nodes that the pool should have: those that have joined (`nodes`) plus those
-                 *     that are being started (`booting`).
+                 * @description The number of nodes that the pool should have. This counts the nodes that have joined, and
+                 *     the nodes that are being started.
                  */
                 wanted: number;
                 /** @description Warnings about what needs an operator. */
@@ -4974,28 +5518,31 @@ export interface components {
                 /** @description The time when the project was created. */
                 created_at: components["schemas"]["Time"];
                 /**
-                 * @description The name of the token that created the project. Empty if the project was created implicitly,
-                 *     because a job, a variable or a token referred to it before it existed.
+                 * @description The name of the token that created the project. Empty if orch created the project
+                 *     automatically. That happens when a job, a variable or a token refers to a project that does
+                 *     not exist yet.
                  */
                 created_by: string;
                 /**
-                 * @description The resources that a task reserves if its job file does not set them, by resource. CPU is in
-                 *     cores, and memory and disk are in bytes.
+                 * @description The default amount of each resource that a task reserves. A default applies if the job file
+                 *     sets no amount for that resource. CPU is in cores, and memory and disk are in bytes.
                  */
                 defaults: {
                     [key: string]: number;
                 };
-                /** @description The project's purpose; may be empty. */
+                /** @description A free text that describes the project's purpose. It may be empty. */
                 description: string;
                 /**
-                 * @description Whether the nodes that match the project's constraints (in `nodes`) are reserved for it, so
-                 *     that jobs of other projects don't run there.
+                 * @description Whether the project's nodes are reserved for this project, so that jobs of other projects
+                 *     don't run there. The project's nodes are the nodes that meet the placement constraints in
+                 *     the setting `nodes`.
                  */
                 exclusive: boolean;
                 /**
-                 * @description Whether the project is isolated on its nodes: tasks that are host processes run as a Unix
-                 *     user of its own, and its named volumes get a prefix that separates them from other
-                 *     projects'.
+                 * @description Whether the project is isolated from other projects on the same nodes. In an isolated
+                 *     project, tasks that are host processes (not containers) run as a separate Unix user. The
+                 *     project's volume names also get a prefix, so they can't conflict with the volume names of
+                 *     other projects.
                  */
                 isolate: boolean;
                 /** @description The project's labels. */
@@ -5007,52 +5554,58 @@ export interface components {
                  * @description The highest priority that the project's jobs may have.
                  */
                 max_priority: number;
-                /** @description The tokens that are members of the project, with their role in it. */
+                /**
+                 * @description The API tokens that have a role in the project. Each key is the name of a token, and its
+                 *     value is the role.
+                 */
                 members: {
                     [key: string]: string;
                 };
-                /** @description The problem that needs attention; may be empty. */
+                /** @description A description of a problem with the project that needs attention. Empty if there is none. */
                 message: string;
                 /** @description The project's name. */
                 name: string;
                 /**
                  * @description Placement constraints for all jobs of the project, for example `node.class == gpu`. The jobs
-                 *     run only on nodes that match all of them.
+                 *     run only on nodes that meet all of these constraints.
                  */
                 nodes: string[];
                 /**
-                 * @description Whether the project has its own namespace of app and job IDs in the APIs that are compatible
-                 *     with Marathon and Chronos. If so, its tokens see only that namespace, and not the one that
-                 *     other projects share.
+                 * @description Whether the project has its own namespace for app and job IDs in orch's Marathon-compatible
+                 *     and Chronos-compatible APIs. If so, the project's tokens see only the IDs in that namespace.
+                 *     Otherwise the project shares one namespace with other projects.
                  */
                 own_ids?: boolean;
                 /**
-                 * @description The amounts that the project reserves and may reserve: `cpu`, `memory`, `disk`, `gpu`,
-                 *     `replicas`, `jobs`, `volumes`, `messages`, `images`.
+                 * @description For each resource, how much the project reserves and how much it may reserve. The keys are
+                 *     `cpu`, `memory`, `disk`, `gpu`, `replicas`, `jobs`, `volumes`, `messages` (bytes stored in
+                 *     message queues) and `images` (bytes of images pushed to the cluster).
                  */
                 quota: {
                     [key: string]: components["schemas"]["QuotaRow"];
                 };
                 /**
                  * Format: double
-                 * @description The project's dominant share: the largest fraction of any of the cluster's resources that it
-                 *     reserves, divided by its `weight`. Among replicas of equal priority, those of the project
-                 *     with the lowest share are placed first.
+                 * @description The project's dominant share of the cluster. For each resource, orch calculates which
+                 *     fraction of the cluster's total the project reserves. The share is the largest of these
+                 *     fractions, divided by the project's `weight`. Among replicas of equal priority, orch first
+                 *     places the replicas of the project with the lowest share.
                  */
                 share: number;
                 /** @description The project's state. */
                 state: components["schemas"]["ProjectRowState"];
-                /** @description The time since which the project has its state. */
+                /** @description The time when the project entered its current state. */
                 state_since: components["schemas"]["Time"];
                 /**
                  * Format: int32
-                 * @description The number of replicas that are not placed.
+                 * @description The number of the project's replicas that wait to be placed on a node.
                  */
                 waiting: number;
                 /**
                  * Format: int32
-                 * @description The project's weight when projects compete for capacity beyond their guaranteed resources. A
-                 *     higher weight gives the project a larger share.
+                 * @description The project's weight when projects compete for capacity. The weight applies to capacity
+                 *     beyond the amounts that are guaranteed to each project. A higher weight gives the project a
+                 *     larger share.
                  */
                 weight: number;
             }[];
@@ -5064,8 +5617,8 @@ export interface components {
             /** @description The rows, in the list's order. */
             items: {
                 /**
-                 * @description Whether the message was dropped because a recent message had the same `id`. If so, `seq` is
-                 *     the sequence number of that earlier message.
+                 * @description Whether the message was dropped because a recent message had the same deduplication ID. If
+                 *     so, this confirmation has the sequence number of that earlier message.
                  */
                 duplicate: boolean;
                 /**
@@ -5084,28 +5637,34 @@ export interface components {
                 delivered_at?: components["schemas"]["Time"] | null;
                 /**
                  * Format: int64
-                 * @description The number of notifications about resolved alerts that were discarded because the receiver's
-                 *     queue was full.
+                 * @description The number of notifications that orch discarded because the receiver's queue was full. These
+                 *     notifications would have reported that an alert is resolved.
                  */
                 dropped: number;
                 /** @description The reason why the receiver is failing. */
                 error?: string | null;
                 failed_at?: components["schemas"]["Time"] | null;
                 /**
-                 * @description Further conditions on an alert's labels, which it must meet for the receiver to get it. They
-                 *     use Alertmanager's syntax, for example `severity=~"page|critical"`.
+                 * @description Conditions on an alert's labels, in Alertmanager's syntax, for example
+                 *     `severity=~"page|critical"`. The receiver gets only the alerts that meet these conditions.
                  */
                 filters?: string[];
-                /** @description The labels by which alerts are grouped. */
+                /**
+                 * @description The names of the labels by which alerts are grouped. Alerts with the same values for these
+                 *     labels share a notification.
+                 */
                 group_by: string[];
                 /** @description The minimum time between two notifications about changes in the same group of alerts. */
                 group_interval: string;
                 /**
-                 * @description How long orch waits after an alert has changed before notifying, so that changes of other
-                 *     alerts in the same group go into the same notification.
+                 * @description How long orch delays a notification after an alert has changed. If other alerts of the same
+                 *     group change during this delay, they go into the same notification.
                  */
                 group_wait: string;
-                /** @description The labels that an alert must all have for the receiver to get it. */
+                /**
+                 * @description Labels that select the alerts for this receiver. The receiver gets only the alerts that have
+                 *     all of these labels.
+                 */
                 matchers: {
                     [key: string]: string;
                 };
@@ -5115,8 +5674,8 @@ export interface components {
                 project?: string | null;
                 /**
                  * Format: int64
-                 * @description The number of alerts about which the receiver has not yet been notified that they fire or
-                 *     are resolved. This includes alerts whose notifications are suppressed, for example by a
+                 * @description The number of alerts that have fired or were resolved, but have not been reported to the
+                 *     receiver yet. The number includes alerts whose notifications are muted, for example by a
                  *     silence.
                  */
                 queued: number;
@@ -5127,8 +5686,8 @@ export interface components {
                 /** @description The receiver's type. */
                 type: components["schemas"]["ReceiverType"];
                 /**
-                 * @description Warnings about label conditions in `matchers` or `filters` that probably don't select the
-                 *     intended alerts.
+                 * @description Warnings about likely mistakes in the conditions that select alerts by label. A condition
+                 *     with such a mistake does not select the intended alerts.
                  */
                 warnings?: string[];
             }[];
@@ -5142,8 +5701,8 @@ export interface components {
                 /** @description The time of the submission. */
                 at: components["schemas"]["Time"];
                 /**
-                 * @description Whether the cluster undoes the whole release if one of its jobs fails, by returning the jobs
-                 *     to their earlier definitions.
+                 * @description Whether the cluster automatically undoes the whole release if one of the release's jobs
+                 *     fails. The undo returns the jobs to their earlier definitions.
                  */
                 atomic: boolean;
                 /** @description The caller that submitted the release. */
@@ -5155,11 +5714,11 @@ export interface components {
                  */
                 hidden: number;
                 /**
-                 * @description The jobs that the release has changed, and the jobs that were submitted unchanged but were
-                 *     not up yet at that time.
+                 * @description The jobs whose progress the release tracks. The list has every job that the release changed.
+                 *     The list also has each unchanged job that was not up yet when the release was submitted.
                  */
                 jobs: components["schemas"]["ReleaseJobRow"][];
-                /** @description The reason for the state, in one line; may be empty. */
+                /** @description The reason why the release is in its current state, in one line. It may be empty. */
                 message: string;
                 /**
                  * Format: int64
@@ -5168,16 +5727,19 @@ export interface components {
                 number: number;
                 /** @description The owning project. */
                 project: string;
-                /** @description The jobs that the release stops instead of deploying. */
+                /** @description The jobs that the release was asked to stop. */
                 removals: components["schemas"]["RemovalRow"][];
                 /**
-                 * @description The release's state: `deploying` or `blocked` until it ends; then `succeeded`, `failed` or
-                 *     `superseded`.
+                 * @description The release's state. A release in progress is `deploying`, or `blocked` while a job has
+                 *     failed or waits for an operator. An ended release is `succeeded`, `failed` or `superseded`.
+                 *     `superseded` means that one of the jobs got another definition before the release ended.
                  */
                 state: components["schemas"]["ReleaseState"];
                 /**
-                 * @description Why this release was not undone automatically, although `atomic` is set and it has failed.
-                 *     If this release is itself an undo: why a job could not return to its earlier definition.
+                 * @description The reason why an undo did not take place. If this release has failed and was submitted with
+                 *     automatic undo (`atomic`), the text says why the cluster did not undo the release. If this
+                 *     release is itself an undo, the text says why a job could not return to its earlier
+                 *     definition.
                  */
                 undo_refusal?: string | null;
                 undo_state?: components["schemas"]["ReleaseState"] | null;
@@ -5187,14 +5749,14 @@ export interface components {
                  */
                 undoes?: number | null;
                 /**
-                 * @description Whether the cluster is about to undo this release, because `atomic` is set and one of its
-                 *     jobs has failed.
+                 * @description Whether the cluster is about to undo this release, because one of its jobs has failed and
+                 *     the release was submitted with automatic undo (`atomic`).
                  */
                 undoing: boolean;
                 /**
                  * Format: int64
-                 * @description The number of the latest release that was made to undo this one. That undo may not have
-                 *     succeeded; `undo_state` has its state.
+                 * @description The number of the latest release that was made to undo this one. That undo has not
+                 *     necessarily succeeded.
                  */
                 undone_by?: number | null;
             }[];
@@ -5207,18 +5769,21 @@ export interface components {
             items: {
                 /** @description The time when the revision was written. */
                 at: components["schemas"]["Time"];
-                /** @description After a rollback, the deployments that bring the value to jobs; absent if there are none. */
+                /**
+                 * @description The deployments that bring the value to jobs. Only in the response to rolling the variable
+                 *     back to an earlier value, and absent if there are none.
+                 */
                 deployments?: components["schemas"]["ValueDeployments"];
                 /**
                  * Format: int64
-                 * @description The index of the write that created the revision.
+                 * @description The index, in the cluster's Raft log, of the write that created the revision.
                  */
                 index: number;
                 /** @description Whether the value is JSON. */
                 json: boolean;
                 /**
-                 * @description Whether the variable is locked, so that the projects or jobs that inherit it can't override
-                 *     it.
+                 * @description Whether the variable is locked. Projects inherit the cluster's variables, and jobs inherit
+                 *     their project's variables. They can't override a locked variable.
                  */
                 locked: boolean;
                 /**
@@ -5237,8 +5802,9 @@ export interface components {
             /** @description The rows, in the list's order. */
             items: {
                 /**
-                 * @description The bindings that grant this role to users, groups, tokens and others, as far as the caller
-                 *     may see them.
+                 * @description The bindings that grant this role. Each names one holder: a user, a group, an API token, a
+                 *     job or a source (a Git repository that the cluster deploys from). The list has only the
+                 *     bindings that the caller may see.
                  */
                 bindings: components["schemas"]["BindingRow"][];
                 /** @description Whether the role is one of the four predefined roles that every cluster has. */
@@ -5256,15 +5822,15 @@ export interface components {
             /** @description The rows, in the list's order. */
             items: {
                 /**
-                 * @description The names of the groups of proxies that serve the route. Proxies that belong to no group
-                 *     serve it too.
+                 * @description The names of the groups of proxies that serve the route. A proxy joins a group by being
+                 *     started with the flag `--proxy-group`. A proxy without that flag serves all routes.
                  */
                 groups: string[];
                 /** @description The job. */
                 job: string;
                 /**
-                 * @description How proxies handle the route's traffic: the value of the key `mode` in the job file, for
-                 *     example `http`.
+                 * @description How proxies handle the route's traffic, for example `http`. The job file sets this with the
+                 *     route's key `mode`.
                  */
                 mode: string;
                 /**
@@ -5286,11 +5852,14 @@ export interface components {
                  * @description The number of replicas that receive the route's traffic.
                  */
                 ready: number;
-                /** @description The job-file keys of the rules that the route uses, for example `rate_limit`. */
+                /**
+                 * @description The traffic rules that the job file sets for the route. Each is named by its key in the job
+                 *     file, for example `rate_limit`.
+                 */
                 rules: string[];
                 /**
-                 * @description A map from each entry of `places` that has a host name to its URL. An entry is present only
-                 *     while a proxy serves it.
+                 * @description The route's URLs. Each key is a host name of the route, followed by the path. The value is
+                 *     the full URL for that host name and path. A URL is listed only while a proxy serves the URL.
                  */
                 urls?: {
                     [key: string]: string;
@@ -5318,7 +5887,10 @@ export interface components {
                 paused: boolean;
                 /** @description The owning project. */
                 project: string;
-                /** @description A stable code for `message`, if it has one. */
+                /**
+                 * @description A stable, machine-readable code for the reason for the current state, if that reason has a
+                 *     code.
+                 */
                 reason_code?: string | null;
                 /**
                  * Format: int32
@@ -5339,15 +5911,21 @@ export interface components {
                  */
                 steps_ended: number;
                 /**
-                 * @description A shorter form of `message`, for the case that `message` ends by suggesting a command with
-                 *     which to continue the run: the same text without that command.
+                 * @description The explanation of the current state, without a suggested command. The full explanation is
+                 *     in the field `message`, and may end with a command that the user can enter to continue the
+                 *     run. This field is present only if `message` ends with such a command.
                  */
                 summary?: string | null;
-                /** @description The scheduled time that the run is for, with the offset of the schedule's zone. */
+                /**
+                 * @description For a scheduled run, the time for which it was scheduled. It includes the UTC offset of the
+                 *     schedule's time zone.
+                 */
                 time?: string | null;
                 /**
                  * @description What started the run: `hand` (a manual request), `schedule`, `webhook`, `run` (another run),
-                 *     `variable`, `completed`, `failed`, `deployed`, `push` (a Git commit) or `backfill`.
+                 *     `variable` (a variable was written), `push` (a Git commit), `backfill` (a request to catch
+                 *     up on past scheduled times), `completed` (another job has succeeded), `failed` (another job
+                 *     has failed), or `deployed` (another job was deployed).
                  */
                 trigger: string;
                 /**
@@ -5382,9 +5960,9 @@ export interface components {
         Page_SecretRow: {
             /** @description The rows, in the list's order. */
             items: {
-                /** @description The jobs that use the secret; only for the newest version. */
+                /** @description The jobs that use the secret. Present only if this is the secret's newest version. */
                 jobs?: string[];
-                /** @description The ID of the key, in the cluster's keyring, with which this version is encrypted. */
+                /** @description The ID of the encryption key with which the cluster has encrypted this version. */
                 key: string;
                 /**
                  * @description Whether the cluster lacks the key with which this version is encrypted, so that the value
@@ -5416,50 +5994,55 @@ export interface components {
                 api_addr: string;
                 /**
                  * Format: int64
-                 * @description The index of the last applied log entry; absent if the server is unreachable.
+                 * @description The index of the last Raft log entry that the server has applied to its state; absent if the
+                 *     server is unreachable.
                  */
                 applied_index?: number | null;
                 /**
                  * Format: int64
-                 * @description The milliseconds by which the server's clock is ahead of cluster time, the common clock that
-                 *     the leader keeps; negative if it is behind. Absent if the server is unreachable, or runs an
-                 *     older release of orch.
+                 * @description The milliseconds by which the server's clock is ahead of cluster time; negative if the
+                 *     server's clock is behind. Cluster time is the common clock that the leader keeps. Absent if
+                 *     the server is unreachable, or runs an older release of orch.
                  */
                 clock_ahead_ms?: number | null;
                 fault?: components["schemas"]["ServerFault"] | null;
-                /** @description The server's `fault` in words. */
+                /** @description Why the server is failing although it runs, in words; absent if no fault is known. */
                 fault_message?: string | null;
                 /**
                  * Format: int32
-                 * @description The newest version of the Raft log's data format that the server supports; absent if it is
-                 *     unreachable. The cluster uses the newest format that all servers support.
+                 * @description The newest version of the cluster's storage format that the server supports; absent if the
+                 *     server is unreachable. Release 0.5 supports format 5. The cluster uses the newest format
+                 *     that all servers support.
                  */
                 format?: number | null;
                 /** @description The ID of the server's data directory, as 16 hexadecimal digits. */
                 id: string;
                 /**
                  * Format: int64
-                 * @description The index of the server's last log entry; absent if it is unreachable.
+                 * @description The index of the last entry in the server's Raft log; absent if the server is unreachable.
                  */
                 last_log_index?: number | null;
                 /** @description The server's name, chosen by the operator. */
                 name: string;
                 /** @description Whether the server responded. */
                 reachable: boolean;
-                /** @description The server's role: `leader`, `follower` or `learner`. */
+                /**
+                 * @description The server's role: `leader`, `follower` or `learner`. A learner is a server that does not
+                 *     vote.
+                 */
                 role: string;
                 /** @description The address of the server's gRPC port, as `host:port`. */
                 rpc_addr: string;
                 /** @description The server's version; absent if it is unreachable. */
                 version?: string | null;
                 /**
-                 * @description The address of the server's ZooKeeper endpoint, as `host:port`; absent if it has none or is
-                 *     unreachable.
+                 * @description The address at which the server serves ZooKeeper clients without TLS, as `host:port`. Absent
+                 *     if the server has no such port, or is unreachable.
                  */
                 zk_addr?: string | null;
                 /**
-                 * @description The address of the server's ZooKeeper endpoint with TLS, as `host:port`; absent if it has
-                 *     none or is unreachable.
+                 * @description The address at which the server serves ZooKeeper clients with TLS, as `host:port`. Absent if
+                 *     the server has no such port, or is unreachable.
                  */
                 zk_tls_addr?: string | null;
             }[];
@@ -5477,8 +6060,8 @@ export interface components {
                 /** @description The caller that created the silence. */
                 created_by: string;
                 /**
-                 * @description Further conditions on an alert's labels, which it must meet to be silenced. They use
-                 *     Alertmanager's syntax, for example `severity=~"page|critical"`.
+                 * @description Conditions on an alert's labels, in Alertmanager's syntax, for example
+                 *     `severity=~"page|critical"`. Only the alerts that meet these conditions are silenced.
                  */
                 filters?: string[];
                 /**
@@ -5491,7 +6074,10 @@ export interface components {
                  * @description The silence's ID.
                  */
                 id: number;
-                /** @description The labels that an alert must all have to be silenced. */
+                /**
+                 * @description Labels that select the alerts to silence. Only the alerts that have all of these labels are
+                 *     silenced.
+                 */
                 matchers: {
                     [key: string]: string;
                 };
@@ -5501,8 +6087,8 @@ export interface components {
                 /** @description The time when the silence expires. */
                 until: components["schemas"]["Time"];
                 /**
-                 * @description Warnings about label conditions in `matchers` or `filters` that probably don't select the
-                 *     intended alerts.
+                 * @description Warnings about likely mistakes in the conditions that select alerts by label. A condition
+                 *     with such a mistake does not select the intended alerts.
                  */
                 warnings?: string[];
             }[];
@@ -5514,7 +6100,7 @@ export interface components {
             /** @description The rows, in the list's order. */
             items: {
                 commit?: components["schemas"]["CommitRow"] | null;
-                /** @description Why the last request for a sync or rollback has ended without a sync. */
+                /** @description Why the last request for a sync or rollback was not carried out. */
                 declined?: string | null;
                 /** @description The URL of the repository. */
                 git: string;
@@ -5524,9 +6110,9 @@ export interface components {
                  */
                 health: string;
                 /**
-                 * @description Whether the cluster matches the commit that the source should run (`target`). That means
-                 *     that the commit is applied, its batch jobs and workflow runs have succeeded, nothing was
-                 *     changed by hand or reverted, and no removal waits for a confirmation.
+                 * @description Whether the cluster matches the commit that the source should deploy. If so, the commit is
+                 *     applied, and its batch jobs and workflow runs have succeeded. Also, nothing was changed by
+                 *     hand or reverted, and no removal waits for a confirmation.
                  */
                 in_sync: boolean;
                 /**
@@ -5536,14 +6122,14 @@ export interface components {
                 jobs: number;
                 /**
                  * Format: int64
-                 * @description The number of the last sync; 0 without one.
+                 * @description The sequence number of the source's last sync; 0 if there has been no sync.
                  */
                 last_sync: number;
-                /** @description The reason for the state, and what to do. */
+                /** @description The reason for the source's current state, and what to do about it. */
                 message: string;
                 /** @description The source's name in its project. */
                 name: string;
-                /** @description The directory; empty for the whole repository. */
+                /** @description The directory in the repository that has the files to apply; empty for the whole repository. */
                 path: string;
                 /** @description The owning project. */
                 project: string;
@@ -5554,16 +6140,16 @@ export interface components {
                 /** @description The source's state. */
                 state: components["schemas"]["SourceRowState"];
                 synced_at?: components["schemas"]["Time"] | null;
-                /** @description The ID of the commit that the source should run. */
+                /** @description The ID of the commit that the source should deploy. That commit may not be applied yet. */
                 target?: string | null;
                 /**
-                 * @description Why a batch job of the last applied commit, or a workflow run that this commit started, has
-                 *     failed.
+                 * @description The reason for the failure of a batch job or workflow run. Only batch jobs and workflow runs
+                 *     of the last applied commit count.
                  */
                 work_error?: string | null;
                 /**
-                 * @description Whether batch jobs or workflow runs of the last applied commit are in progress. A run that
-                 *     waits at a gate, such as an approval step, does not count.
+                 * @description Whether batch jobs or workflow runs of the last applied commit are in progress. A workflow
+                 *     run that only waits at a step such as an approval does not count.
                  */
                 working?: boolean;
             }[];
@@ -5575,8 +6161,8 @@ export interface components {
             /** @description The rows, in the list's order. */
             items: {
                 /**
-                 * @description The caller that wrote the setting; null if it was written before orch 0.5.0, or without a
-                 *     token.
+                 * @description The caller that wrote the setting; null if the setting was written before orch 0.5.0, or was
+                 *     written without a token.
                  */
                 author?: string | null;
                 /**
@@ -5586,11 +6172,14 @@ export interface components {
                 loss?: string | null;
                 /** @description The order's kind and name, in words. */
                 order: string;
-                /** @description The order's project; none if it belongs to the cluster. */
+                /** @description The project of the standing order; null if the order belongs to the whole cluster. */
                 project?: string | null;
                 /** @description Whether the order is suspended because its author has lost access. */
                 suspended: boolean;
-                /** @description A command with which to take the order over: the caller that runs it becomes the new author. */
+                /**
+                 * @description The command line for taking over the standing order. Whoever runs this command becomes the
+                 *     order's new author.
+                 */
                 takeover: string;
             }[];
             /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
@@ -5600,11 +6189,11 @@ export interface components {
         Page_TokenRow: {
             /** @description The rows, in the list's order. */
             items: {
-                /** @description Permissions beside those of the role, for example `exec:job`. */
+                /** @description The permissions that the token has in addition to those of its role, for example `exec:job`. */
                 allow?: string[];
                 /**
-                 * @description The further roles that the token has through role bindings. A binding gives a role to a
-                 *     user, group, token or job.
+                 * @description The roles that the token gets from role bindings, in addition to its own role. A binding
+                 *     gives a role to a user, group, token or job.
                  */
                 bindings?: components["schemas"]["TokenBinding"][];
                 /** @description The time when the token was created. */
@@ -5615,25 +6204,28 @@ export interface components {
                 expired: boolean;
                 expires_at?: components["schemas"]["Time"] | null;
                 /**
-                 * @description The projects that list this token's name as a member. Each key is a project, and its value
-                 *     is the role that the token has in that project.
+                 * @description The token's roles in projects. Each key is a project whose list of members has this token's
+                 *     name. The value is the token's role in that project.
                  */
                 member_of?: {
                     [key: string]: string;
                 };
                 /**
-                 * @description The token's name. The name `everybody` is special: if such a token exists, requests without
-                 *     any token get its permissions.
+                 * @description The token's name. The name `everybody` is special: if a token of that name exists, its
+                 *     permissions apply to all requests that carry no token.
                  */
                 name: string;
                 /** @description The only project where the token is valid; absent: the whole cluster. */
                 project?: string | null;
                 /**
                  * @description The token's role: `viewer`, `operator`, `developer` or `admin`. Absent if the token was
-                 *     created without a role, only with the single permissions in `allow`.
+                 *     created without a role, and was given only individual permissions such as `exec:job`.
                  */
                 role?: string | null;
-                /** @description If the token was issued when a user logged in, that user, for example `user:sso/ann`. */
+                /**
+                 * @description The user whose login created this token, for example `user:sso/ann`. Absent if the token
+                 *     does not come from a login.
+                 */
                 user?: string | null;
             }[];
             /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
@@ -5645,12 +6237,13 @@ export interface components {
             items: {
                 /**
                  * Format: int64
-                 * @description The size of the stored messages in bytes, as counted against the topic's limit `size`.
+                 * @description The size of the stored messages in bytes, as counted against the topic's size limit.
                  */
                 bytes: number;
                 /**
                  * Format: int64
-                 * @description Messages that expired or were dropped before a subscription had acknowledged them.
+                 * @description The number of messages that expired or were dropped before a subscription had acknowledged
+                 *     them.
                  */
                 dropped: number;
                 /**
@@ -5662,11 +6255,14 @@ export interface components {
                 };
                 /** @description The age at which messages expire; none: never. */
                 keep?: string | null;
-                /** @description The time, publisher and reason of the last refusal. */
+                /**
+                 * @description A description of the last refused attempt to publish a message: its time, publisher and
+                 *     reason.
+                 */
                 last_refusal?: string | null;
                 /**
                  * Format: int64
-                 * @description The last sequence number that was assigned.
+                 * @description The sequence number that the topic gave to its most recently stored message.
                  */
                 last_seq: number;
                 limit?: components["schemas"]["TopicBound"] | null;
@@ -5687,9 +6283,10 @@ export interface components {
                  */
                 refused?: number;
                 /**
-                 * @description When messages are removed. `limits`: only by age and size. `work-queue`: also once all
-                 *     subscriptions have acknowledged them. `interest`: like `work-queue`, and messages that match
-                 *     no subscription are not stored.
+                 * @description When messages are removed. `limits`: a message is removed only because of the topic's age or
+                 *     size limit. `work-queue`: a message is also removed once all subscriptions have acknowledged
+                 *     it. `interest`: like `work-queue`, but a message is not even stored if it matches no
+                 *     subscription.
                  */
                 retention: string;
                 /**
@@ -5699,13 +6296,13 @@ export interface components {
                 size: number;
                 /**
                  * Format: int64
-                 * @description The number of messages that were not stored because they matched no subscription; only with
-                 *     the retention policy `interest`.
+                 * @description The number of messages that were not stored because they matched no subscription; only for a
+                 *     topic that is set to discard such messages (the retention policy `interest`).
                  */
                 skipped?: number;
                 /**
-                 * @description The patterns of the subjects (message addresses, as in NATS) whose messages the topic
-                 *     stores.
+                 * @description Each message is published to an address, called its subject, as in NATS. The topic stores
+                 *     the messages whose subject matches one of these patterns, for example `orders.>`.
                  */
                 subjects: string[];
                 /** @description The subscriptions, ordered by project and name. */
@@ -5725,8 +6322,8 @@ export interface components {
                 /** @description Whether the variable's value is JSON. */
                 json?: boolean;
                 /**
-                 * @description Whether the variable is locked, so that the projects or jobs that inherit it can't override
-                 *     it.
+                 * @description Whether the variable is locked. Projects inherit the cluster's variables, and jobs inherit
+                 *     their project's variables. They can't override a locked variable.
                  */
                 locked?: boolean;
                 /** @description The time when the variable was last written. */
@@ -5739,11 +6336,11 @@ export interface components {
                 modified_index: number;
                 /** @description The variable's path within its project or job. */
                 path: string;
-                /** @description The owning project; empty for the cluster. */
+                /** @description The variable's project; empty if the variable belongs to the whole cluster. */
                 project: string;
                 /**
                  * Format: int64
-                 * @description The number of the variable's revision.
+                 * @description The number of the variable's current revision. Each write makes a numbered revision.
                  */
                 revision?: number;
                 /**
@@ -5768,13 +6365,19 @@ export interface components {
                 cancellable: boolean;
                 /**
                  * Format: int64
-                 * @description The progress of the current pass: how many bytes of the volumes it has compared between the
+                 * @description The progress of the current pass: the number of bytes that have been compared between the
                  *     old and the new node.
                  */
                 compared: number;
-                /** @description Whether the move has ended, and no longer waits for its jobs to be ready. */
+                /**
+                 * @description Whether the move has ended. False as long as the move waits for the moved jobs to become
+                 *     ready.
+                 */
                 ended: boolean;
-                /** @description The reason why the move has failed or was interrupted, or which job did not become ready. */
+                /**
+                 * @description An error message. It says why the move has failed or was interrupted, or names a job that
+                 *     did not become ready.
+                 */
                 error?: string | null;
                 /** @description The old node. */
                 from: string;
@@ -5794,7 +6397,8 @@ export interface components {
                 pass: number;
                 /**
                  * Format: int64
-                 * @description Milliseconds from the last stop of the move's jobs until they were ready again.
+                 * @description How long the moved jobs were down, in milliseconds. The time runs from when the jobs were
+                 *     last stopped until they were ready again.
                  */
                 pause_ms?: number | null;
                 /** @description The move's project. */
@@ -5813,8 +6417,8 @@ export interface components {
                 started_at: components["schemas"]["Time"];
                 /**
                  * @description The move's state. In `starting` and `done`, the jobs have switched to the new node. A move
-                 *     that is `failed` or `cancelled` has not switched them, and one that is `undone` has returned
-                 *     them to the old node.
+                 *     that is `failed` or `cancelled` has not switched the jobs. In `undone`, the jobs have
+                 *     returned to the old node.
                  */
                 status: components["schemas"]["VolumeMoveState"];
                 /** @description The new node. */
@@ -5836,7 +6440,7 @@ export interface components {
                 name: string;
                 /** @description The child's path. */
                 path: string;
-                /** @description The child's stat. */
+                /** @description The child znode's metadata, such as its version and its times. */
                 stat: components["schemas"]["ZkStat"];
             }[];
             /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
@@ -5858,8 +6462,8 @@ export interface components {
                 bytes: number;
                 clients?: components["schemas"]["ZkClients"] | null;
                 /**
-                 * @description The zxid at which a comparison with a fresh copy of the source was requested; null once that
-                 *     comparison is done.
+                 * @description The copy can be verified by comparing it with a second, fresh copy of the source. This is
+                 *     the zxid at which such a comparison was requested; null once the comparison is done.
                  */
                 compare_since?: string | null;
                 /**
@@ -5870,7 +6474,7 @@ export interface components {
                 cut_over_at?: components["schemas"]["Time"] | null;
                 /** @description The newest zxid of the source at the cutover. */
                 cut_over_zxid?: string | null;
-                /** @description The digest (ZooKeeper's checksum of a tree) of the copy. */
+                /** @description The digest of the copy. */
                 digest: string;
                 /** @description The digest of the copy as ZooKeeper servers compute it if their character set is ASCII. */
                 digest_ascii: string;
@@ -5888,7 +6492,8 @@ export interface components {
                 generation: number;
                 /**
                  * Format: int64
-                 * @description How many times the source has reported its newest zxid in a ping.
+                 * @description The number of heartbeats received from the source. In each, the source reports its newest
+                 *     zxid.
                  */
                 heard: number;
                 /** @description When the source last sent anything. */
@@ -5900,8 +6505,8 @@ export interface components {
                  */
                 heard_ms_ago?: number | null;
                 /**
-                 * @description Whether orch still refuses ZooKeeper clients although the import has ended, as it does after
-                 *     an aborted live migration.
+                 * @description Whether orch still refuses ZooKeeper clients although the import has ended. That is the case
+                 *     after a live migration was aborted.
                  */
                 keeps_closed: boolean;
                 /**
@@ -5921,15 +6526,15 @@ export interface components {
                 merged?: components["schemas"]["ZkMerged"] | null;
                 /**
                  * Format: int64
-                 * @description Number of transactions with a digest mismatch.
+                 * @description The number of transactions after which the checksums of the copy and of the source differed.
                  */
                 mismatches: number;
                 /** @description The import's name. */
                 name: string;
                 /**
                  * Format: int64
-                 * @description The number of the next chunk that the import expects. The source's data is uploaded as rows,
-                 *     in numbered chunks.
+                 * @description The source's data is uploaded to orch in numbered chunks. This is the number of the next
+                 *     chunk that the import expects.
                  */
                 next_chunk: number;
                 /**
@@ -5939,7 +6544,8 @@ export interface components {
                 nodes: number;
                 /**
                  * Format: int64
-                 * @description Number of ephemeral znodes without a session: they stay until they are deleted.
+                 * @description The number of ephemeral znodes that belong to no session. Such znodes stay until someone
+                 *     deletes them.
                  */
                 orphans?: number;
                 /** @description The phase of the import. */
@@ -5948,13 +6554,13 @@ export interface components {
                 ports_seen: components["schemas"]["ZkPortSeen"][];
                 /**
                  * Format: int64
-                 * @description The number of transactions that were verified: after each, the copy had the same digest
-                 *     (checksum of the tree) as the source.
+                 * @description The number of verified transactions. A transaction counts as verified if the copy and the
+                 *     source have the same digest after applying that transaction.
                  */
                 proven: number;
                 /** @description The reason why the import was stopped or aborted. */
                 reason: string;
-                /** @description A stable code for `reason`, if it has one. */
+                /** @description A stable, machine-readable code for why the import was stopped or aborted, if there is one. */
                 reason_code?: string | null;
                 /**
                  * Format: int64
@@ -5966,7 +6572,7 @@ export interface components {
                  * @description The shortest session timeout in the copy, in milliseconds.
                  */
                 shortest_timeout_ms?: number | null;
-                /** @description The source of the import. */
+                /** @description A text that identifies the source, from which the import copies. */
                 source: string;
                 /** @description The newest known zxid of the source. */
                 source_zxid: string;
@@ -5979,11 +6585,14 @@ export interface components {
                 transactions: number;
                 /**
                  * Format: int64
-                 * @description Number of znodes whose ACL the source itself has lost: only the super user can access them
-                 *     until an ACL is set.
+                 * @description The number of znodes whose ACL was already missing in the source. Only ZooKeeper's super
+                 *     user can access such a znode until an ACL is set.
                  */
                 unknown_acls?: number;
-                /** @description The zxid of the first unverified transaction. */
+                /**
+                 * @description The zxid of the first transaction after which the copy could not be verified against the
+                 *     source.
+                 */
                 unverified_since?: string | null;
                 /** @description The newest zxid of the copy. */
                 zxid: string;
@@ -5996,9 +6605,10 @@ export interface components {
             /** @description The rows, in the list's order. */
             items: {
                 /**
-                 * @description The paths of the session's first ten ephemeral znodes; long paths are shortened. For a
-                 *     session in the state `revoked`, these are instead the parent znodes below which no ephemeral
-                 *     znode can be created while it has that state.
+                 * @description The paths of the session's first ten ephemeral znodes; long paths are shortened. If
+                 *     restoring a snapshot of the cluster's state has ended the session (the state `revoked`), the
+                 *     parents of those znodes are listed instead. No ephemeral znode can be created below those
+                 *     parents while the session has that state.
                  */
                 ephemeral_paths: string[];
                 /**
@@ -6009,15 +6619,16 @@ export interface components {
                 /** @description The session's ID, for example `0x1f`. */
                 id: string;
                 /**
-                 * @description The session's state. `waiting`: it was imported from a ZooKeeper ensemble, and its client
-                 *     has not reconnected to orch yet. `revoked`: restoring a snapshot has ended it, which its
-                 *     client may not know yet.
+                 * @description The session's state. `waiting`: the session was imported from a ZooKeeper ensemble, and its
+                 *     client has not reconnected to orch yet. `revoked`: restoring a snapshot of the cluster's
+                 *     state has ended the session, and its client may not know that yet.
                  */
                 state: components["schemas"]["ZkSessionState"];
                 /**
                  * Format: int64
-                 * @description For a session in the state `waiting`, the milliseconds that its client has at least left to
-                 *     reconnect. The countdown starts again when the cluster gets a new leader.
+                 * @description The time left for the client to reconnect, in milliseconds. The client gets at least this
+                 *     long. Only for a session that was imported from a ZooKeeper ensemble, and whose client has
+                 *     not reconnected to orch yet. The countdown starts again when the cluster gets a new leader.
                  */
                 time_left_ms?: number | null;
                 /**
@@ -6037,20 +6648,24 @@ export interface components {
                 next_step: components["schemas"]["NextStep"];
                 /** @description The problem in words. */
                 sentence: string;
-                /** @description The subject of the warning: `migration NAME` or `revoked sessions`. */
+                /**
+                 * @description What the warning is about: `migration NAME`, or `revoked sessions` for sessions that were
+                 *     ended by restoring a snapshot of the cluster's state.
+                 */
                 subject: string;
             }[];
             /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
             next_cursor?: string | null;
         };
         /**
-         * @description The result of testing whether traffic on cluster networks (overlay networks across nodes) gets
-         *     from one node to another.
+         * @description The result of a connectivity test between two nodes. The test checks whether the traffic of
+         *     cluster networks gets from one node to the other. A cluster network is an overlay network across
+         *     nodes.
          */
         PathRow: {
             /** @description The sending node. */
             from: string;
-            /** @description The problem, and its likely cause. */
+            /** @description What is wrong with the connection between the two nodes, and the likely cause. */
             problem?: string | null;
             /**
              * Format: int64
@@ -6058,78 +6673,95 @@ export interface components {
              */
             round_trip_micros?: number | null;
             /**
-             * @description The node to which the test traffic was sent. It is the sending node itself if the fault is
-             *     within that node's host. Null if the test could not run.
+             * @description The node to which the test traffic was sent. If the test has found a fault on the sending
+             *     node itself, the value is instead the name of the sending node. Null if the test could not
+             *     run.
              */
             to?: string | null;
         };
         /**
-         * @description One kind of work, such as backups, that is paused because a snapshot of the cluster's state was
-         *     restored, with the names of the affected objects.
+         * @description One kind of paused work, such as backups, in a response. Restoring a snapshot of the cluster's
+         *     state pauses work that affects outside systems.
          */
         PausedWork: {
             kind: components["schemas"]["PausedWorkKind"];
             /** @description A line for display that names the kind of work and the first few paused objects. */
             message: string;
             /**
-             * @description The names of the paused objects; empty for the kinds `certificates` and `exports`, which
-             *     have no named objects.
+             * @description The names of what is paused, for example the names of workflows. Empty if the paused work is
+             *     the ordering of certificates, or the export of the audit log and traces.
              */
             names: string[];
         };
         /**
-         * @description A kind of work that affects systems outside the cluster, and that restoring a snapshot can
-         *     therefore pause. `receivers` send alert notifications, `pools` are node pools, `sources`
-         *     deploy from Git repositories, `certificates` are orders by ACME, and `exports` send out the
-         *     audit log and traces.
+         * @description A kind of work that restoring a snapshot can pause, because the work affects systems outside
+         *     the cluster. `receivers` means sending alert notifications. `pools` means growing and
+         *     shrinking node pools. `sources` means deploying from Git repositories. `certificates` means
+         *     ordering TLS certificates through ACME. `exports` means sending out the audit log and
+         *     traces.
          * @enum {string}
          */
         PausedWorkKind: "receivers" | "backups" | "pools" | "sources" | "workflows" | "batch_jobs" | "zk_migrations" | "certificates" | "exports";
-        /** @description The exact image to which an image name in the job file resolved in one version of the job. */
+        /** @description The exact container image that one version of a job uses for an image name in its job file. */
         PinnedImage: {
-            /** @description Whether the image's `HEALTHCHECK` is run. */
+            /** @description Whether orch runs the health check that the image defines with `HEALTHCHECK`. */
             checked: boolean;
             /** @description The image's digest in its registry. */
             digest?: string | null;
             /**
-             * @description If the image was built or loaded directly on nodes instead of pulled, its image IDs on those
-             *     nodes. At most 5 are listed.
+             * @description The image's IDs on the nodes. Present only if the image was not pulled, but was built or
+             *     loaded directly on those nodes. At most 5 IDs are listed.
              */
             local_ids?: string[];
             /** @description The name in the job file. */
             name: string;
             /**
-             * @description If the image was pushed to the project's image store in the cluster, the digest of its
-             *     configuration (its OCI config), by platform.
+             * @description The digest of the image's configuration (its OCI config) for each platform. The key is the
+             *     platform. Present only if the image was pushed to the project's image store in the cluster.
              */
             pushed?: {
                 [key: string]: string;
             };
         };
-        /** @description The plan of a job file: a dry run that shows what submitting the file would change. */
+        /**
+         * @description The response to a request to plan a job file. A plan is a dry run that shows what submitting a
+         *     job file would change.
+         */
         PlanReply: {
             /** @description The plans of the jobs, one per document of the job file, in order. */
             jobs: components["schemas"]["JobPlan"][];
         };
-        /** @description The image to which an image name in the job file would resolve on one node. */
+        /**
+         * @description The container image that one node would use for an image name in the job file. It is part of a
+         *     plan. A plan is a dry run that shows what submitting a job file would change.
+         */
         PlannedImage: {
             /** @description The image's digest in its registry. */
             digest?: string | null;
-            /** @description A hash of the image's layers and configuration, which is the same in all image stores. */
+            /**
+             * @description A hash of the image's layers and configuration. The hash is the same on all nodes, even if
+             *     the nodes' container engines store images in different ways.
+             */
             fingerprint?: string | null;
             /**
-             * @description The image's ID on the node. The same image can have different IDs in different kinds of
-             *     image store. Absent if the image is not known; `problem` then says why.
+             * @description The image's ID on the node. The same image can have another ID on a node whose container
+             *     engine stores images differently. Absent if orch can't tell which image the node would use.
              */
             id?: string | null;
-            /** @description The name in the job file. */
+            /** @description The image's name, as written in the job file. */
             name: string;
             /** @description The node. */
             node: string;
-            /** @description Why the image is not known, for example that the node lacks it. */
+            /**
+             * @description The reason why orch can't tell which image the node would use, for example that the node
+             *     lacks the image.
+             */
             problem?: string | null;
         };
-        /** @description A replica that would be placed. */
+        /**
+         * @description A replica that would be placed on a node, in a plan. A plan is a dry run that shows what
+         *     submitting a job file would change.
+         */
         PlannedPlacement: {
             /**
              * Format: int32
@@ -6147,21 +6779,28 @@ export interface components {
             /** @description The ID of the existing allocation that the new placement would replace. */
             replaces?: string | null;
         };
-        /** @description A job that would be stopped by a release, which is a submission of several jobs as one unit. */
+        /**
+         * @description A job that a release would stop, in the response to a request to plan the release. A release is
+         *     a submission of several jobs as one unit.
+         */
         PlannedRemoval: {
             /**
-             * @description Whether this job would be stopped before the jobs that the release deploys are up, instead
-             *     of afterwards.
+             * @description Whether this job would be stopped early, before the release's other jobs are up. That
+             *     happens if this job was never up, or holds something that another job of the release needs,
+             *     such as a port. Normally, this job would be stopped only after the other jobs are up.
              */
             early: boolean;
             /** @description The job's name in its project. */
             job: string;
-            /** @description When it would stop, and why, for example `would stop when the other jobs are up`. */
+            /** @description When the job would stop, and why, for example `would stop when the other jobs are up`. */
             message: string;
             /** @description The owning project. */
             project: string;
         };
-        /** @description An allocation that would be stopped. */
+        /**
+         * @description An allocation that would be stopped, in a plan. A plan is a dry run that shows what submitting a
+         *     job file would change.
+         */
         PlannedStop: {
             /** @description The allocation. */
             id: string;
@@ -6177,7 +6816,7 @@ export interface components {
             /** @description The reason why the allocation would be stopped. */
             reason: string;
         };
-        /** @description One of the volumes that are moved to another node together. */
+        /** @description One volume in the plan for moving volumes to another node, in a response. */
         PlannedVolume: {
             /**
              * Format: int64
@@ -6193,7 +6832,10 @@ export interface components {
              */
             size?: number | null;
         };
-        /** @description A rule of an admission policy that one or more versions of an existing job violate. */
+        /**
+         * @description A violation that a test of admission policies has found. One or more versions of an existing job
+         *     break a rule of a policy.
+         */
         PolicyRefusal: {
             /** @description Whether the job's current version is one of those that violate the rule. */
             current: boolean;
@@ -6209,25 +6851,30 @@ export interface components {
             versions: number[];
         };
         /**
-         * @description An admission policy: rules that a job must meet to be accepted. The fields are those of the
-         *     policy's file.
+         * @description An admission policy, as the API returns it. An admission policy has rules that a job must meet
+         *     to be accepted. The fields are those of the policy's file.
          */
         PolicyRow: {
             /** @description The policy's name. */
             policy: string;
             /** @description The project to whose jobs the policy applies. Absent if it applies to all projects. */
             project?: string | null;
-            /** @description The policy's rules. */
+            /**
+             * @description The policy's rules. Each rule is an object as in the policy's file, for example
+             *     `{"min_replicas": 2}`. A rule may have the key `message`, with a text to show when the rule
+             *     refuses a job.
+             */
             rules: Record<string, never>[];
             /**
-             * @description The external image scanner that must approve each image of a job, if the policy has one: its
-             *     `url`, its `timeout`, and in `silent` whether to `allow` or `refuse` if it does not answer.
+             * @description The external image scanner that must approve each image of a job, if the policy has a
+             *     scanner. The object has the keys `url`, `timeout` and `silent`. The key `silent` says what
+             *     orch does with the job if the scanner gives no valid answer: `allow` or `refuse`.
              */
             scanner?: Record<string, never> | null;
         };
         /**
-         * @description The result of testing admission policies against the existing jobs: which of them the policies
-         *     would refuse.
+         * @description The response to a test of admission policies. An admission policy has rules that a job must meet
+         *     to be accepted. The test reports which existing jobs the policies would refuse.
          */
         PolicyTest: {
             /**
@@ -6237,10 +6884,11 @@ export interface components {
             jobs: number;
             /**
              * Format: int64
-             * @description The number of further refusals that are not listed.
+             * @description The number of further violations that the test has found, but that this response does not
+             *     list.
              */
             more: number;
-            /** @description The refusals, ordered by job, newest version first. */
+            /** @description The violations of the policies' rules, ordered by job, newest version first. */
             refusals: components["schemas"]["PolicyRefusal"][];
             /**
              * Format: int64
@@ -6250,21 +6898,28 @@ export interface components {
             versions: number;
         };
         /**
-         * @description A pool: a group of nodes that orch grows and shrinks with demand. To start or stop hosts, orch
-         *     calls the pool's provider, which is a webhook or a batch job of yours.
+         * @description The status of a node pool, as the API returns it. A pool is a group of nodes that orch grows and
+         *     shrinks with demand. To start or stop hosts, orch calls the pool's provider. The provider is a
+         *     webhook or a batch job of yours.
          */
         PoolRow: {
-            /** @description How long a node may take to join, to stop, or to reconnect. */
+            /**
+             * @description How long orch waits for a requested node to join the cluster, for a node to stop, or for a
+             *     lost node to reconnect.
+             */
             boot_timeout: string;
             /** @description The nodes that the provider is asked to start. */
             booting: string[];
-            /** @description The class of the pool's nodes. */
+            /**
+             * @description The node class that defines the pool. A class is a label that you give to a node by starting
+             *     the agent with the flag `--class`. All nodes of this class belong to the pool.
+             */
             class: string;
             /** @description How long the drain of an unneeded node may take before orch cancels the drain. */
             drain_timeout: string;
             /** @description How long replicas must wait for a node before orch requests more nodes. */
             grow_after: string;
-            /** @description The reason why the pool grows, or does not. */
+            /** @description An explanation of why the pool is adding nodes, or why it is not. */
             growth: string;
             /**
              * @description The batch job that orch runs to start or stop the pool's hosts. Absent if a webhook does
@@ -6281,29 +6936,32 @@ export interface components {
             nodes: string[];
             /** @description How long a node must be unneeded before orch drains it to shrink the pool. */
             shrink_after: string;
-            /** @description The reason why the pool shrinks, or does not. */
+            /** @description An explanation of why the pool is removing nodes, or why it is not. */
             shrinking: string;
             /** @description The pool's state. */
             state: components["schemas"]["PoolRowState"];
             /** @description The nodes that the provider is asked to stop. */
             stopping: string[];
             /**
-             * @description The number of nodes that the pool should have: those that have joined (`nodes`) plus those
-             *     that are being started (`booting`).
+             * @description The number of nodes that the pool should have. This counts the nodes that have joined, and
+             *     the nodes that are being started.
              */
             wanted: number;
             /** @description Warnings about what needs an operator. */
             warnings: string[];
         };
         /**
-         * @description The state of a pool of nodes.
+         * @description The state of a node pool. A pool is a group of nodes that orch grows and shrinks with
+         *     demand. `growing`: new nodes are being started. `shrinking`: a node is being drained or
+         *     stopped. `steady`: no node is being added or removed. `paused`: the pool's growing and
+         *     shrinking is paused.
          * @enum {string}
          */
         PoolRowState: "steady" | "growing" | "shrinking" | "paused";
         /**
-         * @description A branch that should get a preview, because its name matches the preview pattern of a source (a
-         *     Git repository that the cluster deploys from). A preview is a temporary project that runs the
-         *     jobs of one branch.
+         * @description The status of the preview of one Git branch. A preview is a temporary project that runs the jobs
+         *     of one branch. Previews belong to a source, which is a Git repository that the cluster deploys
+         *     from. Each branch that matches the source's pattern for previews has a row.
          */
         PreviewRow: {
             /** @description The branch's name. */
@@ -6313,30 +6971,36 @@ export interface components {
             expires_at?: components["schemas"]["Time"] | null;
             /** @description The preview's host names. */
             hosts: string[];
-            /** @description The reason for the state. */
+            /** @description The reason why the preview is in its current state. */
             message: string;
             /**
-             * @description The project that runs the branch's preview. It has its own source, which follows the branch,
-             *     and has the same name as the source that created the preview.
+             * @description The temporary project that runs the branch's preview. To deploy the branch, orch creates a
+             *     second source in this project. That source has the same name as the original source.
              */
             project: string;
             /**
-             * @description The state of the source that deploys the branch in the preview's project. If the preview has
-             *     no such source, the state is `waiting`, `refused` or `ended`, and `message` says why.
+             * @description The preview's state. orch deploys the branch through a second source, in the preview's own
+             *     project. While the preview exists, this field has the state of that source. If the preview
+             *     does not exist, the value is `waiting`, `refused` or `ended`.
              */
             state: components["schemas"]["SourceRowState"];
         };
         /**
-         * @description The settings for previews of a source, which is a Git repository that the cluster deploys from.
-         *     A preview is a temporary project that runs the jobs of one branch. Setting previews requires the
-         *     permission write:project.
+         * @description The settings for previews of Git branches. A preview is a temporary project that runs the jobs
+         *     of one branch. Previews belong to a source, which is a Git repository that the cluster deploys
+         *     from. Each preview's project copies its settings from another project, called the template
+         *     project. Configuring previews requires the permission `write:project`.
          */
         PreviewSettings: {
             /** @description The pattern for the names of the branches that get a preview. `*` matches any text. */
             branches: string;
-            /** @description The domain of the previews' host names [default: localhost]. */
+            /**
+             * @description The domain of the previews' host names [default: localhost]. For example, with the domain
+             *     `pr.example.org`, a job's host name `www.example.org` becomes `www-PROJECT.pr.example.org`.
+             *     PROJECT stands for the name of the preview's project.
+             */
             domain?: string | null;
-            /** @description How long each preview stays after its last commit [default: 3d]. */
+            /** @description How long a preview is kept after the last commit to the preview's branch [default: 3d]. */
             lifetime?: string | null;
             /**
              * @description The template project, whose settings are copied to the project of each preview [default: the
@@ -6349,19 +7013,19 @@ export interface components {
              */
             limit?: number | null;
             /**
-             * @description The quota of each preview's project [default: cpu=2,memory=4Gi,replicas=20,jobs=20, or the
-             *     quota of the template project in `like` where that is lower].
+             * @description The quota of each preview's project [default: cpu=2,memory=4Gi,replicas=20,jobs=20]. If the
+             *     template project has a lower limit for a resource, that limit is the default instead.
              */
             max?: string | null;
             /** @description Whether scheduled workflows also run on their schedules in previews. */
             schedules?: boolean;
             /**
-             * @description Whether previews get the secrets of the template project that `like` names. If so, the
-             *     template must not be the source's own project.
+             * @description Whether previews also get the secrets of the template project. If this is true, the template
+             *     project must be a different project from the one that owns the source.
              */
             secrets?: boolean;
         };
-        /** @description Prices per hour. */
+        /** @description The hourly prices of CPU, memory and GPUs. Usage reports calculate costs from these prices. */
         Prices: {
             /**
              * Format: double
@@ -6398,15 +7062,16 @@ export interface components {
             detail: string;
             /**
              * Format: int64
-             * @description The smallest event index from which a stream of events can still be resumed. Present only if
-             *     the request tried to resume a stream from a position that is no longer available.
+             * @description The oldest position (event number) from which a stream of events can still be resumed.
+             *     Present only if the request tried to resume a stream from a position that is no longer
+             *     available.
              */
             oldest_index?: number | null;
             /** @description Each problem in a job file or request body, with its position. */
             problems?: components["schemas"]["FieldProblem"][];
             /**
-             * @description A more specific code than `code` for why a change was refused, such as `tree_not_empty`.
-             *     Only some refusals have one.
+             * @description A machine-readable code for the specific reason why a change was refused, such as
+             *     `tree_not_empty`. Only some refusals have one.
              */
             reason_code?: string | null;
             /**
@@ -6417,26 +7082,26 @@ export interface components {
             /** @description A short, general description of this kind of error. */
             title: string;
             /**
-             * @description The problem's type as a URI: `urn:orch:problem:` followed by the error code that is in
-             *     `code`.
+             * @description The problem's type as a URI: `urn:orch:problem:` followed by the error's code, for example
+             *     `urn:orch:problem:not_found`.
              */
             type: string;
         };
         /**
-         * @description An orch executable that was uploaded to a server for an upgrade, and that the server has run
-         *     once as a test.
+         * @description The response to the upload of a new orch executable to a server, for an upgrade. The server has
+         *     checked that the executable runs on its host, but has not restarted with it yet.
          */
         ProgramReceived: {
-            /** @description The program's SHA-256. */
+            /** @description The SHA-256 of the uploaded executable. */
             sha256: string;
-            /** @description The version that the program prints. */
+            /** @description The version that the uploaded executable prints for `orch version`. */
             version: string;
         };
-        /** @description The orch executable that a server runs. */
+        /** @description A response that describes the orch executable that a server is running. */
         ProgramReply: {
             /**
-             * @description The architecture of that program, such as `x86_64` or `aarch64`. Releases up to 0.4.0 send
-             *     none.
+             * @description The CPU architecture of the executable, such as `x86_64` or `aarch64`. Absent if the server
+             *     runs release 0.4.0 or earlier.
              */
             architecture?: string | null;
             /** @description An identifier that changes with every start of the server. */
@@ -6450,9 +7115,9 @@ export interface components {
             /** @description The version that the server runs. */
             version: string;
         };
-        /** @description A comparison of the resource usage and costs of projects. */
+        /** @description The response to a request to compare the resource usage and costs of projects. */
         ProjectComparison: {
-            /** @description The unit of money. */
+            /** @description The currency of the costs, for example `EUR`. */
             currency: string;
             /** @description The reasons why measurements are missing. */
             gaps: string[];
@@ -6460,13 +7125,13 @@ export interface components {
             projects: components["schemas"]["ComparedProject"][];
         };
         /**
-         * @description The settings with which to create or change a project. A field that is absent is not changed. In
-         *     a field that is a map, a `null` value removes that key.
+         * @description A request to create a project or to change its settings. A field that is absent is not changed.
+         *     In a field that is a map, a `null` value removes that key.
          */
         ProjectRequest: {
             /**
-             * @description The resources that a task reserves if its job file does not set them. The keys are `cpu`,
-             *     `memory` and `disk`.
+             * @description The default amount of each resource that a task reserves. A default applies if the job file
+             *     sets no amount for that resource. The keys are `cpu`, `memory` and `disk`.
              * @default {}
              */
             defaults: {
@@ -6478,13 +7143,16 @@ export interface components {
              */
             description: string | null;
             /**
-             * @description Whether the nodes that match the project's constraints (in `nodes`) are reserved for it, so
-             *     that jobs of other projects don't run there.
+             * @description Whether the project's nodes are reserved for this project, so that jobs of other projects
+             *     don't run there. The project's nodes are the nodes that meet the placement constraints in
+             *     the setting `nodes`.
              * @default null
              */
             exclusive: boolean | null;
             /**
-             * @description The project's guaranteed resources: `cpu`, `memory`, `disk`, `gpu`.
+             * @description The project's guaranteed amount of each resource. This amount is available to the project
+             *     even when other projects compete for the resource. The keys are `cpu`, `memory`, `disk` and
+             *     `gpu`.
              * @default {}
              */
             guaranteed: {
@@ -6497,9 +7165,10 @@ export interface components {
              */
             inactive: boolean;
             /**
-             * @description Whether the project is isolated on its nodes: tasks that are host processes run as a Unix
-             *     user of its own, and its named volumes get a prefix that separates them from other
-             *     projects'.
+             * @description Whether the project is isolated from other projects on the same nodes. In an isolated
+             *     project, tasks that are host processes (not containers) run as a separate Unix user. The
+             *     project's volume names also get a prefix, so they can't conflict with the volume names of
+             *     other projects.
              * @default null
              */
             isolate: boolean | null;
@@ -6511,16 +7180,16 @@ export interface components {
                 [key: string]: string | null;
             };
             /**
-             * @description An existing project to use as a template: the new project gets a copy of its settings,
-             *     budget, variables and policies, but not of its secrets. It applies only when the project is
-             *     created.
+             * @description An existing project to use as a template. The new project gets a copy of the template's
+             *     settings, budget, variables and policies. Secrets are not copied. This field applies only
+             *     when the project is created.
              * @default null
              */
             like: string | null;
             /**
              * @description The upper limits of the project's quota. The keys are `cpu`, `memory`, `disk`, `gpu`,
-             *     `replicas`, `jobs`, `volumes`, `messages` (bytes stored in topics) and `images` (bytes of
-             *     pushed images).
+             *     `replicas`, `jobs`, `volumes`, `messages` (bytes stored in message queues) and `images`
+             *     (bytes of images pushed to the cluster).
              * @default {}
              */
             max: {
@@ -6547,55 +7216,59 @@ export interface components {
             name: string | null;
             /**
              * @description Placement constraints for all jobs of the project, for example `node.class == gpu`. The jobs
-             *     run only on nodes that match all of them.
+             *     run only on nodes that meet all of these constraints.
              * @default null
              */
             nodes: string[] | null;
             /**
-             * @description Whether the project has its own namespace of app and job IDs in the APIs that are compatible
-             *     with Marathon and Chronos. If so, its tokens see only that namespace, and not the one that
-             *     other projects share.
+             * @description Whether the project has its own namespace for app and job IDs in orch's Marathon-compatible
+             *     and Chronos-compatible APIs. If so, the project's tokens see only the IDs in that namespace.
+             *     Otherwise the project shares one namespace with other projects.
              * @default null
              */
             own_ids: boolean | null;
             /**
              * Format: int32
-             * @description The project's weight when projects compete for capacity beyond their guaranteed resources. A
-             *     higher weight gives the project a larger share.
+             * @description The project's weight when projects compete for capacity. The weight applies to capacity
+             *     beyond the amounts that are guaranteed to each project. A higher weight gives the project a
+             *     larger share.
              * @default null
              */
             weight: number | null;
         };
         /**
-         * @description A project: a namespace that owns jobs, secrets, variables and volumes, and has its own quota and
-         *     members.
+         * @description A project, as the API returns it. A project is a namespace that owns jobs, secrets, variables
+         *     and volumes. It has its own quota, and gives roles to API tokens.
          */
         ProjectRow: {
             /** @description The time when the project was created. */
             created_at: components["schemas"]["Time"];
             /**
-             * @description The name of the token that created the project. Empty if the project was created implicitly,
-             *     because a job, a variable or a token referred to it before it existed.
+             * @description The name of the token that created the project. Empty if orch created the project
+             *     automatically. That happens when a job, a variable or a token refers to a project that does
+             *     not exist yet.
              */
             created_by: string;
             /**
-             * @description The resources that a task reserves if its job file does not set them, by resource. CPU is in
-             *     cores, and memory and disk are in bytes.
+             * @description The default amount of each resource that a task reserves. A default applies if the job file
+             *     sets no amount for that resource. CPU is in cores, and memory and disk are in bytes.
              */
             defaults: {
                 [key: string]: number;
             };
-            /** @description The project's purpose; may be empty. */
+            /** @description A free text that describes the project's purpose. It may be empty. */
             description: string;
             /**
-             * @description Whether the nodes that match the project's constraints (in `nodes`) are reserved for it, so
-             *     that jobs of other projects don't run there.
+             * @description Whether the project's nodes are reserved for this project, so that jobs of other projects
+             *     don't run there. The project's nodes are the nodes that meet the placement constraints in
+             *     the setting `nodes`.
              */
             exclusive: boolean;
             /**
-             * @description Whether the project is isolated on its nodes: tasks that are host processes run as a Unix
-             *     user of its own, and its named volumes get a prefix that separates them from other
-             *     projects'.
+             * @description Whether the project is isolated from other projects on the same nodes. In an isolated
+             *     project, tasks that are host processes (not containers) run as a separate Unix user. The
+             *     project's volume names also get a prefix, so they can't conflict with the volume names of
+             *     other projects.
              */
             isolate: boolean;
             /** @description The project's labels. */
@@ -6607,91 +7280,107 @@ export interface components {
              * @description The highest priority that the project's jobs may have.
              */
             max_priority: number;
-            /** @description The tokens that are members of the project, with their role in it. */
+            /**
+             * @description The API tokens that have a role in the project. Each key is the name of a token, and its
+             *     value is the role.
+             */
             members: {
                 [key: string]: string;
             };
-            /** @description The problem that needs attention; may be empty. */
+            /** @description A description of a problem with the project that needs attention. Empty if there is none. */
             message: string;
             /** @description The project's name. */
             name: string;
             /**
              * @description Placement constraints for all jobs of the project, for example `node.class == gpu`. The jobs
-             *     run only on nodes that match all of them.
+             *     run only on nodes that meet all of these constraints.
              */
             nodes: string[];
             /**
-             * @description Whether the project has its own namespace of app and job IDs in the APIs that are compatible
-             *     with Marathon and Chronos. If so, its tokens see only that namespace, and not the one that
-             *     other projects share.
+             * @description Whether the project has its own namespace for app and job IDs in orch's Marathon-compatible
+             *     and Chronos-compatible APIs. If so, the project's tokens see only the IDs in that namespace.
+             *     Otherwise the project shares one namespace with other projects.
              */
             own_ids?: boolean;
             /**
-             * @description The amounts that the project reserves and may reserve: `cpu`, `memory`, `disk`, `gpu`,
-             *     `replicas`, `jobs`, `volumes`, `messages`, `images`.
+             * @description For each resource, how much the project reserves and how much it may reserve. The keys are
+             *     `cpu`, `memory`, `disk`, `gpu`, `replicas`, `jobs`, `volumes`, `messages` (bytes stored in
+             *     message queues) and `images` (bytes of images pushed to the cluster).
              */
             quota: {
                 [key: string]: components["schemas"]["QuotaRow"];
             };
             /**
              * Format: double
-             * @description The project's dominant share: the largest fraction of any of the cluster's resources that it
-             *     reserves, divided by its `weight`. Among replicas of equal priority, those of the project
-             *     with the lowest share are placed first.
+             * @description The project's dominant share of the cluster. For each resource, orch calculates which
+             *     fraction of the cluster's total the project reserves. The share is the largest of these
+             *     fractions, divided by the project's `weight`. Among replicas of equal priority, orch first
+             *     places the replicas of the project with the lowest share.
              */
             share: number;
             /** @description The project's state. */
             state: components["schemas"]["ProjectRowState"];
-            /** @description The time since which the project has its state. */
+            /** @description The time when the project entered its current state. */
             state_since: components["schemas"]["Time"];
             /**
              * Format: int32
-             * @description The number of replicas that are not placed.
+             * @description The number of the project's replicas that wait to be placed on a node.
              */
             waiting: number;
             /**
              * Format: int32
-             * @description The project's weight when projects compete for capacity beyond their guaranteed resources. A
-             *     higher weight gives the project a larger share.
+             * @description The project's weight when projects compete for capacity. The weight applies to capacity
+             *     beyond the amounts that are guaranteed to each project. A higher weight gives the project a
+             *     larger share.
              */
             weight: number;
         };
         /**
          * @description The state of a project. `inactive`: submitted jobs wait until the project is started.
-         *     `active`: jobs run. `paused`: no new replica or workflow run starts. `completed`: its jobs
-         *     are stopped, and it is read-only. `deleting`: it disappears when its last replica has
-         *     stopped.
+         *     `active`: jobs run. `paused`: no new replica or workflow run starts. `completed`: the
+         *     project's jobs are stopped, and the project is read-only. `deleting`: the project disappears
+         *     once all of its replicas have stopped.
          * @enum {string}
          */
         ProjectRowState: "inactive" | "active" | "paused" | "completed" | "deleting";
-        /** @description A project, with its jobs that have unplaced replicas. */
+        /**
+         * @description The response with the detailed status of one project. It includes the jobs whose replicas wait
+         *     for a node.
+         */
         ProjectStatus: components["schemas"]["ProjectRow"] & {
             budget?: components["schemas"]["Spending"] | null;
             /**
-             * @description What the project's existing jobs may keep although new jobs would be refused it, because
-             *     they already had it when the cluster began to check tokens and to separate projects.
+             * @description The exceptions for existing jobs of the project. An exception lets a job keep a setting that
+             *     orch would refuse in a new job. The job already had the setting before the cluster began to
+             *     enforce permissions and to separate projects.
              */
             exceptions?: components["schemas"]["ExceptionRow"][];
             /**
              * Format: int64
              * @description The number of further host names, paths, volumes and networks that the project owns, but
-             *     that are left out of the list `names`.
+             *     that this response does not list.
              */
             more_names?: number;
             /**
-             * @description Host names, URL paths, volumes and networks with the projects that own them. First come
-             *     those that this project shares with others or that others share with it, then some of the
-             *     rest that it owns.
+             * @description The host names, URL paths, volumes and networks that this project owns, or that other
+             *     projects share with this project. Shared entries are listed first. The list may omit some
+             *     entries that are not shared.
              */
             names?: components["schemas"]["NameRow"][];
-            /** @description The policies that apply to the project's jobs. */
+            /**
+             * @description The names of the admission policies that apply to the project's jobs. Such a policy has
+             *     rules that a job must meet to be accepted.
+             */
             policies: string[];
-            /** @description Jobs with replicas that are not placed, by priority and age. */
+            /** @description The jobs that have replicas waiting for a node, ordered by priority and age. */
             waiting_jobs: components["schemas"]["WaitingJob"][];
         };
-        /** @description What a project has reserved and used. */
+        /**
+         * @description The response with a project's usage report. The report shows the resources that the project's
+         *     jobs reserved and used over a period.
+         */
         ProjectUsage: {
-            /** @description The reasons why data is missing. */
+            /** @description The reasons why data is missing from the report. */
             gaps: string[];
             /** @description The usage of each job, including deleted jobs. */
             jobs: {
@@ -6700,21 +7389,30 @@ export interface components {
             prices?: components["schemas"]["Prices"] | null;
             /** @description The project. */
             project: string;
-            /** @description The start of the reported time. */
+            /** @description The start of the period that the report covers. */
             since: components["schemas"]["Time"];
             /** @description The sum of the usage of all jobs. */
             total: components["schemas"]["Hours"];
-            /** @description The end of the reported time. */
+            /** @description The end of the period that the report covers. */
             until: components["schemas"]["Time"];
         };
-        /** @description A project. */
+        /**
+         * @description The data of the web console's page about one project. The server sends this data and its updates
+         *     over a WebSocket.
+         */
         ProjectView: {
-            /** @description The project's state, its quota, and those of its jobs that have replicas without a node. */
+            /**
+             * @description The project's status. It has the project's state, the quota, and the jobs whose replicas are
+             *     waiting for a node.
+             */
             status: components["schemas"]["ProjectStatus"];
             /** @description The resource usage of the project's replicas. */
             used: components["schemas"]["Used"];
         };
-        /** @description All projects. */
+        /**
+         * @description The data of the web console's page that lists all projects. The server sends this data and its
+         *     updates over a WebSocket.
+         */
         ProjectsView: {
             capacity?: components["schemas"]["Resources"] | null;
             /** @description The projects, by name. */
@@ -6726,19 +7424,22 @@ export interface components {
                 [key: string]: components["schemas"]["Used"];
             };
         };
-        /** @description The proxies of the cluster. */
+        /** @description The response that lists the cluster's proxies. Proxies are the cluster's load balancers. */
         ProxyList: {
             /** @description The proxies that report their status. */
             items: components["schemas"]["ProxyRow"][];
             /** @description The names of the proxies that have stopped reporting without signing off. */
             lost?: string[];
             /**
-             * @description Warnings, each with its remedy, about jobs that run a proxy from which the answering server
-             *     has received no status report.
+             * @description Warnings about proxies that run as jobs, but have not reported their status to the server
+             *     that sent this response. Each warning includes a remedy.
              */
             warnings?: string[];
         };
-        /** @description A port of a proxy. */
+        /**
+         * @description A port on which a proxy accepts traffic, in the proxy's status. Proxies are the cluster's load
+         *     balancers.
+         */
         ProxyPort: {
             /**
              * Format: int32
@@ -6748,14 +7449,14 @@ export interface components {
             /** @description The reason why the proxy could not open the port. Absent if the port is open. */
             problem?: string | null;
             /**
-             * @description The port's purpose: `http`, `https`, or `PROJECT/JOB:PORT` if the proxy forwards it to that
-             *     port of a service.
+             * @description What the port is used for. The value is `http` or `https` for web traffic. It is
+             *     `PROJECT/JOB:PORT` if the proxy forwards the port's traffic to one port of one service.
              */
             what: string;
         };
         /**
-         * @description The status of a proxy, which is one of the cluster's load balancers. Each proxy reports its
-         *     status every few seconds.
+         * @description The status of a proxy, as the API returns it. Proxies are the cluster's load balancers. Each
+         *     proxy reports its status every few seconds.
          */
         ProxyRow: {
             /** @description The proxy's host, or the address on which it listens. */
@@ -6772,9 +7473,8 @@ export interface components {
             /** @description The proxy's ports. */
             ports: components["schemas"]["ProxyPort"][];
             /**
-             * @description The proxy's problems in words, each with its remedy. They name jobs that the proxy can't
-             *     reach, jobs whose last change it has not received, and replicas to which it no longer reuses
-             *     connections.
+             * @description Descriptions of the proxy's problems, each with a remedy. For example, the proxy can't reach
+             *     a job, has not received a job's last change, or no longer reuses connections to a replica.
              */
             problems?: string[];
             /**
@@ -6793,16 +7493,19 @@ export interface components {
             /** @description The version of orch that the proxy runs. */
             version: string;
         };
-        /** @description Messages to publish. */
+        /** @description A request to publish messages to a topic. A topic is a message queue. */
         PublishRequest: {
-            /** @description The messages, in order; each is stored or refused by itself. */
+            /** @description The messages, in order; each is stored or refused independently of the others. */
             messages: components["schemas"]["NewMessage"][];
         };
-        /** @description The confirmation of a published message, which is now on disk on a majority of the servers. */
+        /**
+         * @description The confirmation of one message, in the response to a request to publish to a topic. A topic is
+         *     a message queue. The message is now on disk on a majority of the servers.
+         */
         PublishRow: {
             /**
-             * @description Whether the message was dropped because a recent message had the same `id`. If so, `seq` is
-             *     the sequence number of that earlier message.
+             * @description Whether the message was dropped because a recent message had the same deduplication ID. If
+             *     so, this confirmation has the sequence number of that earlier message.
              */
             duplicate: boolean;
             /**
@@ -6812,8 +7515,8 @@ export interface components {
             seq: number;
         };
         /**
-         * @description A consumer's request for the next messages of a subscription. Each message that it is handed is
-         *     called a delivery.
+         * @description A consumer's request for the next messages of a subscription to a topic. A topic is a message
+         *     queue. Each message that the consumer gets is called a delivery.
          */
         PullMessages: {
             /**
@@ -6828,15 +7531,18 @@ export interface components {
              */
             wait: string | null;
         };
-        /** @description The result of pushing an image to a project. */
+        /**
+         * @description The response to a push of a container image to a project. The cluster's servers store pushed
+         *     images, so no registry is needed.
+         */
         PushedImageView: {
             /** @description The digest of the image's configuration (its OCI config), by platform. */
             digests: {
                 [key: string]: string;
             };
             /**
-             * @description Whether the push has changed what the name refers to: the name is new, or it referred to
-             *     other images before.
+             * @description Whether the push has changed anything. True if the image name is new, or if the name
+             *     referred to other images before the push.
              */
             is_changed: boolean;
             /** @description The jobs that use an image of this name. */
@@ -6849,31 +7555,41 @@ export interface components {
             warnings: string[];
         };
         /**
-         * @description A request to add or replace a backup, which saves volumes or the cluster's state on a schedule.
-         *     If an existing backup keeps its repository, credentials that are left out keep their stored
-         *     values.
+         * @description A request to add or replace a backup. A backup saves volumes, or the cluster's state, on a
+         *     schedule. It stores them as snapshots in a restic repository. When you replace a backup and keep
+         *     the same repository, you can leave out the credentials. The backup then keeps its stored
+         *     credentials.
          */
         PutBackup: {
             /** @description S3's access key ID. */
             access_key_id?: string | null;
-            /** @description The repository's password. The cluster does not keep it. */
+            /** @description The password of the restic repository. The cluster does not store this password. */
             password?: string | null;
             /** @description S3's secret access key. */
             secret_access_key?: string | null;
-            /** @description The session token of a temporary access key. Runs fail once it has expired. */
+            /**
+             * @description The session token of a temporary S3 access key. After the token has expired, the backup's
+             *     runs fail.
+             */
             session_token?: string | null;
             /** @description The backup's settings. */
             settings: components["schemas"]["BackupSettings"];
         };
         /**
-         * @description The settings of a pool: a group of nodes that orch grows and shrinks with demand. To start or
-         *     stop hosts, orch calls the pool's provider, which is a webhook or a batch job of yours. Set
-         *     either `webhook` or `job`.
+         * @description A request to create or replace a node pool. A pool is a group of nodes that orch grows and
+         *     shrinks with demand. To start or stop hosts, orch calls the pool's provider. The provider is a
+         *     webhook or a batch job of yours. Set either `webhook` or `job`.
          */
         PutPool: {
-            /** @description How long a node may take to join, to stop, or to reconnect [default: 10m]. */
+            /**
+             * @description How long orch waits for a requested node to join the cluster, for a node to stop, or for a
+             *     lost node to reconnect [default: 10m].
+             */
             boot_timeout?: string | null;
-            /** @description The class of the pool's nodes; all nodes of this class belong to the pool. */
+            /**
+             * @description The node class that defines the pool. A class is a label that you give to a node by starting
+             *     the agent with the flag `--class`. All nodes of this class belong to the pool.
+             */
             class: string;
             /**
              * @description How long the drain of an unneeded node may take before orch cancels the drain
@@ -6893,10 +7609,13 @@ export interface components {
             min?: number;
             /** @description How long a node must be unneeded before orch drains it to shrink the pool [default: 5m]. */
             shrink_after?: string | null;
-            /** @description The URL to which orch posts its requests to start or stop nodes. It is stored encrypted. */
+            /** @description The URL to which orch posts requests to start or stop nodes. The URL is stored encrypted. */
             webhook?: string | null;
         };
-        /** @description The settings of a receiver, which is a destination for notifications about alerts. */
+        /**
+         * @description A request to create or replace a receiver. A receiver is a destination for notifications about
+         *     alerts, such as a webhook or email addresses.
+         */
         PutReceiver: {
             /**
              * @description The destination of the receiver's notifications.
@@ -6913,8 +7632,8 @@ export interface components {
              */
             destination: components["schemas"]["ReceiverDestination"];
             /**
-             * @description Further conditions on an alert's labels, which it must meet for the receiver to get it. They
-             *     use Alertmanager's syntax, for example `severity=~"page|critical"`.
+             * @description Conditions on an alert's labels, in Alertmanager's syntax, for example
+             *     `severity=~"page|critical"`. The receiver gets only the alerts that meet these conditions.
              * @default []
              */
             filters: string[];
@@ -6931,8 +7650,8 @@ export interface components {
              */
             group_interval: string | null;
             /**
-             * @description How long to wait after an alert has changed before notifying, so that changes of other
-             *     alerts in the same group go into the same notification [default: 5s].
+             * @description How long orch delays a notification after an alert has changed. If other alerts of the same
+             *     group change during this delay, they go into the same notification [default: 5s].
              * @default null
              */
             group_wait: string | null;
@@ -6942,20 +7661,24 @@ export interface components {
              */
             local: boolean;
             /**
-             * @description The labels that an alert must all have for the receiver to get it.
+             * @description Labels that select the alerts for this receiver. The receiver gets only the alerts that have
+             *     all of these labels.
              * @default {}
              */
             matchers: {
                 [key: string]: string;
             };
             /**
-             * @description The time after which a notification is repeated [default: 4h; for alertmanager and
-             *     heartbeat: 1m].
+             * @description The time after which a notification is sent again [default: 4h; 1m for receivers of the
+             *     types alertmanager and heartbeat].
              * @default null
              */
             repeat_interval: string | null;
         };
-        /** @description A request to create a silence, which mutes the notifications of matching alerts for some time. */
+        /**
+         * @description A request to create a silence. A silence mutes the notifications of matching alerts for some
+         *     time.
+         */
         PutSilence: {
             /**
              * @description The name of the alerts to silence. If it is empty, alerts of any name match.
@@ -6973,13 +7696,14 @@ export interface components {
              */
             duration: string;
             /**
-             * @description Further conditions on an alert's labels, which it must meet to be silenced. They use
-             *     Alertmanager's syntax, for example `severity=~"page|critical"`.
+             * @description Conditions on an alert's labels, in Alertmanager's syntax, for example
+             *     `severity=~"page|critical"`. Only the alerts that meet these conditions are silenced.
              * @default []
              */
             filters: string[];
             /**
-             * @description The labels that an alert must all have to be silenced.
+             * @description Labels that select the alerts to silence. Only the alerts that have all of these labels are
+             *     silenced.
              * @default {}
              */
             matchers: {
@@ -6989,31 +7713,34 @@ export interface components {
             starts_at: components["schemas"]["Time"] | null;
         };
         /**
-         * @description The settings of a source: a Git repository that orch polls, and whose job files it applies to a
-         *     project (GitOps). Applying a commit is called a sync. An omitted setting gets its default.
+         * @description The settings of a source, in a request or a response. A source is a Git repository whose job
+         *     files orch applies to a project (GitOps). Applying a commit is called a sync. An omitted setting
+         *     gets its default.
          */
         PutSource: {
             /**
              * @description Another source, such as that of a staging project, as `NAME` or `PROJECT/NAME`. If set, this
-             *     source applies only commits that the other source has deployed and that were healthy there.
+             *     source applies a commit only after the other source has deployed that commit, and the result
+             *     was healthy.
              */
             after?: string | null;
             /** @description The CA certificates of the Git server, in PEM. */
             ca?: string | null;
-            /** @description The name of the secret with the credentials. */
+            /** @description The name of the secret with the credentials for the Git repository. */
             credentials?: string | null;
-            /** @description The interval of polls [default: 1m]. */
+            /** @description How often orch checks the repository for new commits [default: 1m]. */
             every?: string | null;
             /** @description The URL of the repository: HTTPS, HTTP or SSH, without a password. */
             git: string;
             /**
-             * @description How long a sync waits for running batch jobs and workflow runs to end, before it stops them
-             *     in order to replace or remove their jobs [default: 1h].
+             * @description How long a sync waits for running work to end. A sync waits before it replaces or removes a
+             *     running batch job, and before it removes a workflow with active runs. After this time, the
+             *     sync stops the batch job or cancels the runs [default: 1h].
              */
             grace?: string | null;
             /**
              * @description Whether the source may connect to loopback addresses of an orch server's host. This is
-             *     implied if the repository URL in `git` has such an address.
+             *     implied if the repository's URL has such an address.
              */
             local?: boolean;
             /** @description Whether to sync only on request. */
@@ -7026,17 +7753,21 @@ export interface components {
             /** @description The directory in the repository that has the files to apply [default: the whole repository]. */
             path?: string | null;
             previews?: components["schemas"]["PreviewSettings"] | null;
-            /** @description Whether to stop jobs, and remove other things, that are no longer in the repository. */
+            /**
+             * @description Whether a sync cleans up objects that the repository no longer defines. If true, such jobs
+             *     are stopped, and such variables, policies and alert rules are removed.
+             */
             prune?: boolean;
             /**
-             * @description The Git reference to follow: a branch, a tag or a full ref name. The default is HEAD, or if
-             *     `after` names another source, the reference of that source.
+             * @description The Git reference to follow: a branch, a tag or a full ref name. The default is HEAD.
+             *     However, the setting `after` can name another source that must deploy each commit first. The
+             *     default is then the reference of that other source.
              */
             ref?: string | null;
             /**
-             * @description Whether each directory with a Compose file is a separate application, whose name is put
-             *     before the names of its jobs, volumes and networks. Otherwise all Compose files form one
-             *     application.
+             * @description Whether each directory with a Compose file is a separate application. The application's name
+             *     then prefixes the names of its jobs, volumes and networks. Otherwise all Compose files form
+             *     one application.
              */
             separate?: boolean;
             /**
@@ -7045,20 +7776,25 @@ export interface components {
              */
             signed_by?: string | null;
             /**
-             * @description How long a commit must have been healthy in the other source that `after` names, before this
-             *     source applies it [default: 0s].
+             * @description The setting `after` can name another source that must deploy each commit first, for example
+             *     to a staging project. This is how long the commit must have been healthy in that other
+             *     source before this source applies the commit [default: 0s].
              */
             soak?: string | null;
         };
-        /** @description A question that a running step of a workflow has asked, and that is not answered yet. */
+        /**
+         * @description An open question, in a response. A running step of a workflow has asked the question, and waits
+         *     for the answer.
+         */
         QuestionRow: {
-            /** @description The answer that applies after the timeout. */
+            /** @description The answer that is used if nobody answers before the question times out. */
             default?: string | null;
             /** @description The question's name. The request that answers it uses this name as the key in its `answers`. */
             name: string;
             /**
-             * @description The value to send as `step` in the request that answers the question. For a step with a
-             *     matrix, it includes the cell's number, for example `test.2`.
+             * @description The step that has asked. Send this value as `step` in the request that answers the question.
+             *     If the step executes once for each combination of values in a `matrix`, the value includes
+             *     the number of the execution, for example `test.2`.
              */
             step: string;
             /** @description The text of the question. */
@@ -7069,19 +7805,22 @@ export interface components {
             until: components["schemas"]["Time"];
         };
         /**
-         * @description A project's quota for one resource, and how much of it the project reserves. Amounts are in
-         *     cores for CPU, in bytes for sizes, and otherwise counts.
+         * @description A project's quota for one resource, and how much of that resource the project reserves. Amounts
+         *     are in cores for CPU, and in bytes for sizes. Other amounts are counts. A project can have a
+         *     guarantee. A guarantee is an amount that is available to the project, even when other projects
+         *     compete for the resource.
          */
         QuotaRow: {
             /**
              * Format: double
-             * @description The part of the reserved amount that the project's guarantee does not cover. Replicas that
-             *     use it can be preempted. Reported only for `cpu`, `memory`, `disk` and `gpu`.
+             * @description The amount that the project reserves beyond its guarantee. Replicas that use this amount can
+             *     be preempted, that is, stopped to make room for others. Reported only for `cpu`, `memory`,
+             *     `disk` and `gpu`.
              */
             borrowed?: number | null;
             /**
              * Format: double
-             * @description The amount that the project is configured to get, whatever other projects run.
+             * @description The project's guarantee for this resource, as it is configured.
              */
             guaranteed?: number | null;
             /**
@@ -7113,14 +7852,20 @@ export interface components {
             /** @description The step whose budget to raise. If this is absent, the budget of the whole run is raised. */
             step?: string | null;
         };
-        /** @description The moves of a rebalancing. */
+        /**
+         * @description The response to a request to rebalance the cluster. It lists the replicas that move to other
+         *     nodes.
+         */
         RebalanceReply: {
             /** @description Whether the moves were only computed. */
             dry_run: boolean;
             /** @description The moves, best first; empty if placement can't be improved. */
             moves: components["schemas"]["MoveRow"][];
         };
-        /** @description A request to move replicas, to improve packing and spread. */
+        /**
+         * @description A request to rebalance the cluster. Rebalancing moves replicas to other nodes, to improve how
+         *     the replicas are packed and spread.
+         */
         RebalanceRequest: {
             /** @description Whether to only return the moves, and change nothing. */
             dry_run?: boolean;
@@ -7131,8 +7876,9 @@ export interface components {
             max_moves?: number | null;
         };
         /**
-         * @description Where and how a receiver sends notifications about alerts. These settings are stored encrypted,
-         *     and the API never returns them.
+         * @description Where and how notifications about alerts are sent, in a request to create or replace a receiver.
+         *     A receiver is a destination for such notifications, such as a webhook or email addresses. These
+         *     settings are stored encrypted, and the API never returns them.
          */
         ReceiverDestination: {
             /**
@@ -7154,8 +7900,9 @@ export interface components {
                 [key: string]: string;
             };
             /**
-             * @description For a webhook, the template of the URL that is called when alerts are resolved [default: the
-             *     same URL as for firing alerts, in `url`].
+             * @description The URL that orch calls when alerts are resolved, written as a template. This setting
+             *     applies to receivers of the type `webhook` [default: the same URL as for firing alerts, in
+             *     `url`].
              * @default
              */
             resolve_url: string;
@@ -7170,7 +7917,7 @@ export interface components {
              */
             smtp: string;
             /**
-             * @description The sender [default: the first recipient].
+             * @description The sender's address in notification emails [default: the first recipient].
              * @default
              */
             smtp_from: string;
@@ -7180,8 +7927,8 @@ export interface components {
              */
             smtp_password: string;
             /**
-             * @description The encryption of mail: `starttls`, `tls` or `none` [default: tls on port 465, none on
-             *     loopback, else starttls].
+             * @description How the connection to the mail server is encrypted: `starttls`, `tls` or `none` [default:
+             *     tls if the server's port is 465, none for a loopback address, otherwise starttls].
              * @default
              */
             smtp_tls: string;
@@ -7191,7 +7938,8 @@ export interface components {
              */
             smtp_user: string;
             /**
-             * @description The template of a webhook's body [default: Alertmanager's JSON].
+             * @description A Go template for the body of each request that orch sends to a webhook [default: the JSON
+             *     that Prometheus Alertmanager sends].
              * @default
              */
             template: string;
@@ -7207,33 +7955,42 @@ export interface components {
              */
             url: string;
         };
-        /** @description A receiver: a destination for notifications about alerts, such as a webhook or email addresses. */
+        /**
+         * @description The settings and the delivery status of a receiver, as the API returns them. A receiver is a
+         *     destination for notifications about alerts, such as a webhook or email addresses.
+         */
         ReceiverRow: {
             delivered_at?: components["schemas"]["Time"] | null;
             /**
              * Format: int64
-             * @description The number of notifications about resolved alerts that were discarded because the receiver's
-             *     queue was full.
+             * @description The number of notifications that orch discarded because the receiver's queue was full. These
+             *     notifications would have reported that an alert is resolved.
              */
             dropped: number;
             /** @description The reason why the receiver is failing. */
             error?: string | null;
             failed_at?: components["schemas"]["Time"] | null;
             /**
-             * @description Further conditions on an alert's labels, which it must meet for the receiver to get it. They
-             *     use Alertmanager's syntax, for example `severity=~"page|critical"`.
+             * @description Conditions on an alert's labels, in Alertmanager's syntax, for example
+             *     `severity=~"page|critical"`. The receiver gets only the alerts that meet these conditions.
              */
             filters?: string[];
-            /** @description The labels by which alerts are grouped. */
+            /**
+             * @description The names of the labels by which alerts are grouped. Alerts with the same values for these
+             *     labels share a notification.
+             */
             group_by: string[];
             /** @description The minimum time between two notifications about changes in the same group of alerts. */
             group_interval: string;
             /**
-             * @description How long orch waits after an alert has changed before notifying, so that changes of other
-             *     alerts in the same group go into the same notification.
+             * @description How long orch delays a notification after an alert has changed. If other alerts of the same
+             *     group change during this delay, they go into the same notification.
              */
             group_wait: string;
-            /** @description The labels that an alert must all have for the receiver to get it. */
+            /**
+             * @description Labels that select the alerts for this receiver. The receiver gets only the alerts that have
+             *     all of these labels.
+             */
             matchers: {
                 [key: string]: string;
             };
@@ -7243,8 +8000,8 @@ export interface components {
             project?: string | null;
             /**
              * Format: int64
-             * @description The number of alerts about which the receiver has not yet been notified that they fire or
-             *     are resolved. This includes alerts whose notifications are suppressed, for example by a
+             * @description The number of alerts that have fired or were resolved, but have not been reported to the
+             *     receiver yet. The number includes alerts whose notifications are muted, for example by a
              *     silence.
              */
             queued: number;
@@ -7255,32 +8012,33 @@ export interface components {
             /** @description The receiver's type. */
             type: components["schemas"]["ReceiverType"];
             /**
-             * @description Warnings about label conditions in `matchers` or `filters` that probably don't select the
-             *     intended alerts.
+             * @description Warnings about likely mistakes in the conditions that select alerts by label. A condition
+             *     with such a mistake does not select the intended alerts.
              */
             warnings?: string[];
         };
         /**
-         * @description Whether notifications about alerts reach a receiver. `unused`: nothing was delivered to it
-         *     yet. `healthy`, `failing`: deliveries succeed, or fail. `paused`: deliveries were paused
-         *     when the receiver was restored from a snapshot.
+         * @description Whether notifications about alerts reach a receiver. `unused`: nothing was delivered to the
+         *     receiver yet. `healthy`: deliveries succeed. `failing`: deliveries fail. `paused`:
+         *     deliveries were paused when the cluster's state was restored from a snapshot.
          * @enum {string}
          */
         ReceiverState: "unused" | "healthy" | "failing" | "paused";
         /**
-         * @description The type of a receiver, which is a destination for notifications about alerts. A `heartbeat`
-         *     receiver gets a regular POST, for an outside service that raises an alarm when those stop.
+         * @description The type of a receiver. A receiver is a destination for notifications about alerts, such as
+         *     a webhook or email addresses. A `heartbeat` receiver gets a POST at regular intervals. It is
+         *     meant for an outside service that raises an alarm when these requests stop.
          * @enum {string}
          */
         ReceiverType: "webhook" | "pagerduty" | "slack" | "email" | "alertmanager" | "heartbeat";
         /**
-         * @description A request to recover volumes whose data is missing, from backups or from outdated copies that
-         *     are left on nodes.
+         * @description A request to recover volumes whose data is missing. The data comes from backups, or from
+         *     outdated copies that earlier moves have left on nodes.
          */
         RecoverVolumes: {
             /**
-             * @description Whether to recover the missing volumes of all projects. The caller then needs its
-             *     permissions for the whole cluster.
+             * @description Whether to recover the missing volumes of all projects. The caller then needs the
+             *     permissions for a recovery in the whole cluster, not just in one project.
              * @default false
              */
             all_projects: boolean;
@@ -7291,18 +8049,19 @@ export interface components {
              */
             allow_damaged: boolean;
             /**
-             * @description Whether jobs may start without anonymous volumes that can't be recovered.
+             * @description Whether a job may start even if the data of its anonymous (unnamed) volumes can't be
+             *     recovered.
              * @default false
              */
             allow_empty: boolean;
             /**
-             * @description Whether to only return the plan.
+             * @description Whether to only return the plan for the recovery, without starting the recovery.
              * @default false
              */
             dry_run: boolean;
             /**
-             * @description The name of a job in the project. If given, only this job's volumes are recovered, with the
-             *     volumes that must be on the same node as them.
+             * @description The name of a job in the project. If given, the recovery is limited to this job's volumes,
+             *     plus any volumes that must share a node with this job's volumes.
              * @default null
              */
             job: string | null;
@@ -7313,22 +8072,24 @@ export interface components {
              */
             node: string | null;
             /**
-             * @description Whether to recover only the volumes that are listed in `shown`, and ignore other missing
-             *     volumes. Use this to carry out a large plan in several requests, as the dry run's `batches`
-             *     describes.
+             * @description Whether to recover only the volumes that this request lists (in the field `shown`, copied
+             *     from a dry run), and ignore other missing volumes. Use this to split a large plan into
+             *     several requests. The field `batches` in the response to a dry run says how to split it.
              * @default false
              */
             only_shown: boolean;
             /**
-             * @description The list `volumes` from the response to an earlier dry run. If given, the request is refused
-             *     if it would start any recovery other than those in the list.
+             * @description The planned recoveries that the caller has reviewed: the list `volumes` from the response to
+             *     an earlier dry run. If given, the request is refused if it would start any recovery other
+             *     than those in the list.
              * @default null
              */
             shown: components["schemas"]["RecoveredVolume"][] | null;
         };
         /**
-         * @description A volume whose data is missing, with the plan for recovering it from a backup or from an
-         *     outdated copy on a node.
+         * @description A volume whose data is missing, in the plan for recovering volumes. The data is recovered from a
+         *     backup, or from an outdated copy on a node. The plan is part of a response, and can be sent back
+         *     in a request.
          */
         RecoveredVolume: {
             /** @description The name, including the project, of the backup from which the volume is recovered. */
@@ -7338,7 +8099,7 @@ export interface components {
              *     has this copy.
              */
             copy_on?: string | null;
-            /** @description The node that had the volume's data before it went missing. */
+            /** @description The node on which the missing data used to be. */
             from: string;
             /**
              * @description In words, where the volume's data is recovered from, or why the volume is not recovered and
@@ -7351,8 +8112,8 @@ export interface components {
             node?: string | null;
             /**
              * Format: int32
-             * @description Which of the volume's copies on the node `from` is missing, counted from 0. A node can have
-             *     several copies if each replica has its own.
+             * @description A node can have several copies of a volume, if each replica has a separate copy. The copies
+             *     on a node are numbered from 0. This is the number of the missing copy.
              */
             number: number;
             /** @description The volume's project. */
@@ -7364,25 +8125,31 @@ export interface components {
             status: components["schemas"]["RecoveredVolumeState"];
         };
         /**
-         * @description What the plan of a recovery does with a volume whose data is missing. `planned`: it recovers
-         *     the volume. `running`: an earlier recovery is doing that already. `no_source`: no backup or
-         *     node has the data. `blocked`: something has to be repaired or decided first.
+         * @description What the plan for recovering volumes does with one volume whose data is missing. `planned`:
+         *     the plan recovers the volume. `running`: an earlier recovery is doing that already.
+         *     `no_source`: no backup or node has the data. `blocked`: something has to be repaired or
+         *     decided first.
          * @enum {string}
          */
         RecoveredVolumeState: "planned" | "running" | "no_source" | "blocked";
         /**
-         * @description A request to deliver a subscription's dead letters again: the messages that it had set aside
-         *     because no consumer processed them.
+         * @description A request to deliver a subscription's dead letters again. A subscription is a named reader of a
+         *     topic, and a topic is a message queue. A dead letter is a message that was set aside because no
+         *     consumer processed it.
          */
         RedriveRequest: {
             /**
              * Format: int64
-             * @description The sequence number of the only dead letter to deliver again [default: all].
+             * @description The sequence number of a dead letter. If given, only that dead letter is delivered again
+             *     [default: all].
              * @default null
              */
             seq: number | null;
         };
-        /** @description A reason why nodes can't take a replica. */
+        /**
+         * @description One reason why the scheduler can't place a job's replica on some nodes, with the number of these
+         *     nodes.
+         */
         Refusal: {
             /**
              * Format: int32
@@ -7391,10 +8158,16 @@ export interface components {
             nodes: number;
             /** @description The reason in words, for example `not enough free memory` or `constraint attr.zone != c`. */
             reason: string;
-            /** @description A stable code for `reason`, if it has one. */
+            /**
+             * @description A stable, machine-readable code for why these nodes can't take the replica. The field
+             *     `reason` says the same in words. Not every reason has a code.
+             */
             reason_code?: string | null;
         };
-        /** @description A Mesos task whose container can't be adopted, that is, kept running as a replica of the job. */
+        /**
+         * @description A Mesos task that can't be adopted, in the response to a request to adopt Mesos containers. An
+         *     adopted container keeps running, and becomes a replica of a new job.
+         */
         RefusedTask: {
             /** @description The task's host, as requested. */
             host: string;
@@ -7403,7 +8176,7 @@ export interface components {
             /** @description The task's ID in Mesos. */
             task_id: string;
         };
-        /** @description The result of replacing the key with which the cluster encrypts secrets. */
+        /** @description The response to a request to rotate the key with which the cluster encrypts secrets. */
         Rekeyed: {
             /** @description The ID of the new key. */
             key: string;
@@ -7430,27 +8203,29 @@ export interface components {
             variables?: string | null;
         };
         /**
-         * @description One job of a release. A release is a submission of several jobs as one unit; undoing it returns
-         *     the jobs to their earlier definitions.
+         * @description One job of a release, in a response. A release is a submission of several jobs as one unit.
+         *     Undoing the release returns the jobs to their earlier definitions.
          */
         ReleaseJobRow: {
             /**
              * Format: int64
-             * @description The job's version as a result of the release. If several versions have the definition that
-             *     the release submitted, this is the first of them.
+             * @description The version of the job that the release deploys. If the release left the job's definition
+             *     unchanged, or is an undo, the value is the earlier version with which that definition was
+             *     submitted.
              */
             after: number;
             /**
              * Format: int64
-             * @description The job's version before the release, to which undoing the release returns the job; absent
-             *     if the job was new or stopped.
+             * @description The job's last good version before this release. A good version is one that was healthy or
+             *     had completed. Undoing the release returns the job to this version. Absent if the job was
+             *     new or stopped.
              */
             before?: number | null;
             blocked_by?: components["schemas"]["BlockingJob"] | null;
             /**
-             * @description Whether an undo has postponed returning this job to its earlier definition, because the job
-             *     keeps its load balancer routes until another job is up. `version` is then still the version
-             *     that is being undone.
+             * @description Whether an undo has postponed this job's return to the earlier definition. That happens if
+             *     this job must keep serving load balancer routes until another job is up and can take over
+             *     the routes.
              */
             deferred?: boolean;
             /**
@@ -7460,7 +8235,8 @@ export interface components {
             healthy_new: number;
             /**
              * Format: int32
-             * @description The number of healthy replicas that run any other definition of the job.
+             * @description The number of the job's healthy replicas that run a definition other than the one that the
+             *     release submitted.
              */
             healthy_other: number;
             /** @description The job's name in the release's project. */
@@ -7469,7 +8245,7 @@ export interface components {
             message: string;
             /** @description How far the job has got with deploying the definition that the release submitted. */
             state: components["schemas"]["ReleaseJobState"];
-            /** @description The job's type; absent if it was deleted. */
+            /** @description The job's type, such as `service`. Absent if the job was deleted. */
             type?: string | null;
             /**
              * Format: int64
@@ -7478,14 +8254,17 @@ export interface components {
             version?: number | null;
         };
         /**
-         * @description How far a job has got with the definition that a release (a submission of several jobs) gave
-         *     it. `up` means that the definition is deployed, or for a batch job that it has completed. A
-         *     job is `reverted` if it has automatically returned to an earlier version, and `redefined` if
-         *     a caller or an undo of the release has given it another definition.
+         * @description The progress of one job of a release, in a response. A release is a submission of several
+         *     jobs as one unit. `up`: the submitted definition is deployed, or a batch job has completed.
+         *     `reverted`: the job has automatically returned to an earlier version. `redefined`: a caller
+         *     or an undo of the release has given the job another definition.
          * @enum {string}
          */
         ReleaseJobState: "up" | "deploying" | "failed" | "reverted" | "stopped" | "redefined";
-        /** @description What would change if the jobs of a request were submitted together, as one release. */
+        /**
+         * @description The response to a request to plan a release. It shows what would change if the request's jobs
+         *     were submitted together. Nothing is changed.
+         */
         ReleasePlan: {
             /** @description The plans of the jobs, in the order of the files. */
             jobs: components["schemas"]["JobPlan"][];
@@ -7498,27 +8277,29 @@ export interface components {
          */
         ReleaseRequest: {
             /**
-             * @description Whether the cluster undoes the whole release if one of its jobs fails, by returning the jobs
-             *     to their earlier definitions.
+             * @description Whether the cluster automatically undoes the whole release if one of the release's jobs
+             *     fails. The undo returns the jobs to their earlier definitions.
              */
             atomic?: boolean;
             /** @description The job files; at least one. */
             files: components["schemas"]["ReleaseFile"][];
             /**
              * Format: int64
-             * @description The version that the job must currently have; 0: the job must not exist. Allowed only if
-             *     `files` define exactly one job, and neither `removes` nor `atomic` is set.
+             * @description Makes the request conditional: it succeeds only if the job's current version is this number.
+             *     With 0, the job must not exist yet. The request must submit exactly one job, stop no jobs,
+             *     and not ask for an automatic undo (`atomic`).
              */
             if_version?: number | null;
             /**
-             * @description Whether to resolve image names again, at their registry, and replace the replicas whose
-             *     image has changed.
+             * @description Whether to look up the jobs' image names at their registries again. Replicas whose image has
+             *     changed are then replaced.
              */
             pull?: boolean;
             /**
-             * @description Pins images that were pushed to the cluster: a map from image name to a map from platform to
-             *     digest, as the push returned them. The jobs of the image's project get exactly these
-             *     digests, even if another image was pushed under the same name meanwhile.
+             * @description The exact images to use, for images that were pushed to the cluster beforehand. Each key is
+             *     an image name. The value maps each platform to the digest that the push returned. These
+             *     digests apply to the jobs of the project that owns the image. The jobs use these digests
+             *     even if another image has since been pushed under the same name.
              */
             pushed?: {
                 [key: string]: {
@@ -7526,22 +8307,22 @@ export interface components {
                 };
             };
             /**
-             * @description The jobs to stop once the jobs in `files` are up, each as `PROJECT/JOB`, or as `JOB` for the
-             *     project `default`.
+             * @description The jobs to stop once the submitted jobs are up. Each is written as `PROJECT/JOB`, or as
+             *     `JOB` for the project `default`.
              */
             removes?: string[];
         };
         /**
-         * @description A release, with the current state of its jobs. A release is a numbered record of jobs that were
-         *     submitted together. Undoing it returns the jobs to their earlier definitions, and is itself
-         *     recorded as a new release.
+         * @description A response that describes a release, with the current state of its jobs. A release is a numbered
+         *     record of jobs that were submitted together. Undoing a release returns the jobs to their earlier
+         *     definitions. The undo is itself recorded as a new release.
          */
         ReleaseRow: {
             /** @description The time of the submission. */
             at: components["schemas"]["Time"];
             /**
-             * @description Whether the cluster undoes the whole release if one of its jobs fails, by returning the jobs
-             *     to their earlier definitions.
+             * @description Whether the cluster automatically undoes the whole release if one of the release's jobs
+             *     fails. The undo returns the jobs to their earlier definitions.
              */
             atomic: boolean;
             /** @description The caller that submitted the release. */
@@ -7553,11 +8334,11 @@ export interface components {
              */
             hidden: number;
             /**
-             * @description The jobs that the release has changed, and the jobs that were submitted unchanged but were
-             *     not up yet at that time.
+             * @description The jobs whose progress the release tracks. The list has every job that the release changed.
+             *     The list also has each unchanged job that was not up yet when the release was submitted.
              */
             jobs: components["schemas"]["ReleaseJobRow"][];
-            /** @description The reason for the state, in one line; may be empty. */
+            /** @description The reason why the release is in its current state, in one line. It may be empty. */
             message: string;
             /**
              * Format: int64
@@ -7566,16 +8347,19 @@ export interface components {
             number: number;
             /** @description The owning project. */
             project: string;
-            /** @description The jobs that the release stops instead of deploying. */
+            /** @description The jobs that the release was asked to stop. */
             removals: components["schemas"]["RemovalRow"][];
             /**
-             * @description The release's state: `deploying` or `blocked` until it ends; then `succeeded`, `failed` or
-             *     `superseded`.
+             * @description The release's state. A release in progress is `deploying`, or `blocked` while a job has
+             *     failed or waits for an operator. An ended release is `succeeded`, `failed` or `superseded`.
+             *     `superseded` means that one of the jobs got another definition before the release ended.
              */
             state: components["schemas"]["ReleaseState"];
             /**
-             * @description Why this release was not undone automatically, although `atomic` is set and it has failed.
-             *     If this release is itself an undo: why a job could not return to its earlier definition.
+             * @description The reason why an undo did not take place. If this release has failed and was submitted with
+             *     automatic undo (`atomic`), the text says why the cluster did not undo the release. If this
+             *     release is itself an undo, the text says why a job could not return to its earlier
+             *     definition.
              */
             undo_refusal?: string | null;
             undo_state?: components["schemas"]["ReleaseState"] | null;
@@ -7585,57 +8369,63 @@ export interface components {
              */
             undoes?: number | null;
             /**
-             * @description Whether the cluster is about to undo this release, because `atomic` is set and one of its
-             *     jobs has failed.
+             * @description Whether the cluster is about to undo this release, because one of its jobs has failed and
+             *     the release was submitted with automatic undo (`atomic`).
              */
             undoing: boolean;
             /**
              * Format: int64
-             * @description The number of the latest release that was made to undo this one. That undo may not have
-             *     succeeded; `undo_state` has its state.
+             * @description The number of the latest release that was made to undo this one. That undo has not
+             *     necessarily succeeded.
              */
             undone_by?: number | null;
         };
         /**
-         * @description The state of a release, which is a submission of several jobs as one unit. It is `blocked`
-         *     while a job has failed or waits for an operator; a retry can still make it succeed. It is
-         *     `superseded` if one of its jobs got another definition before the release ended.
+         * @description The state of a release, in a response. A release is a submission of several jobs as one
+         *     unit. The release is `blocked` while a job has failed or waits for an operator; a retry can
+         *     still make it succeed. The release is `superseded` if one of its jobs got another definition
+         *     before the release ended.
          * @enum {string}
          */
         ReleaseState: "deploying" | "blocked" | "succeeded" | "failed" | "superseded";
-        /** @description A job that is stopped as part of a release, which is a submission of several jobs as one unit. */
+        /**
+         * @description A job that a release was asked to stop, in a response. A release is a submission of several jobs
+         *     as one unit.
+         */
         RemovalRow: {
             /**
              * @description Why the job was stopped. `replaced`: the release's other jobs are up. `never_up`: this job
              *     had never been up. The values `port`, `volume`, `host_path`, `device`, `host_name`, `quota`
-             *     and `capacity` mean that it was stopped early, because a job of the release needed that
-             *     resource.
+             *     and `capacity` each name a resource. This job was stopped early because another job of the
+             *     release needed that resource.
              */
             cause?: string | null;
             /** @description The job's name in the release's project. */
             job: string;
             /**
-             * @description The state in words. If the release has ended and the job still runs, it also says what to
-             *     do.
+             * @description A sentence that says whether the release has stopped the job. If the release has ended and
+             *     the job still runs, the text also says what to do.
              */
             message: string;
             /** @description Whether the release has stopped the job. */
             state: components["schemas"]["RemovalState"];
         };
         /**
-         * @description Whether a release (a submission of several jobs) has stopped a job that it was asked to
-         *     stop. The state is `left_undone` if the release has ended and the job still runs. It is
-         *     `cancelled` if the job was submitted again or stopped by other means, or if the release was
-         *     undone.
+         * @description The progress of stopping a job as part of a release. A release is a submission of several
+         *     jobs as one unit, and can also stop jobs. `pending`: the job will stop when the release's
+         *     other jobs are up. `stopped`: the release has stopped the job. `left_undone`: the release
+         *     has ended, and the job still runs. `cancelled`: the job was submitted again or stopped by
+         *     other means, or the release was undone.
          * @enum {string}
          */
         RemovalState: "pending" | "stopped" | "left_undone" | "cancelled";
-        /** @description New CPU and memory for tasks of a job. */
+        /** @description A request to change the CPU and memory of a job's tasks. It sets their reservations and limits. */
         ResizeRequest: {
             if_created_at?: components["schemas"]["Time"] | null;
             /**
              * Format: int64
-             * @description The version that the job must be at; otherwise the request is refused.
+             * @description The version that you expect the job to have. The request is refused if the job's current
+             *     version is another one.
              */
             if_version: number;
             /** @description The tasks that change. */
@@ -7669,11 +8459,14 @@ export interface components {
              */
             memory: number;
         };
-        /** @description A request to restore a volume from a backup. */
+        /** @description A request to restore a volume's files from a snapshot in a backup's repository. */
         RestoreBackup: {
-            /** @description Whether to restore what can be read of a damaged snapshot. */
+            /**
+             * @description Whether to restore the volume even if the snapshot is damaged. Only the readable files are
+             *     then restored.
+             */
             allow_damaged?: boolean;
-            /** @description Another name for the restored volume. */
+            /** @description The name under which to restore the volume, if it should differ from the original name. */
             name?: string | null;
             /** @description The node on which to restore the volume [default: the node that has or had the volume]. */
             node?: string | null;
@@ -7682,31 +8475,37 @@ export interface components {
             /** @description The ID of the snapshot to restore from [default: the newest snapshot of the volume]. */
             snapshot?: string | null;
             /**
-             * @description The volume to restore, by its name in the container engine (such as Docker) or by its name
-             *     in a job file.
+             * @description The name of the volume to restore. Give either the name that the container engine (such as
+             *     Docker) uses, or the name that a job file uses.
              */
             volume: string;
         };
         /**
-         * @description The work that is paused because a snapshot of the cluster's state was restored. A restore pauses
-         *     work that affects outside systems, such as notifications and backups, since another cluster may
-         *     still do it. `POST /v1/snapshot/resume` resumes the work.
+         * @description A response that lists the work that is paused because a snapshot of the cluster's state was
+         *     restored. Restoring pauses work that affects outside systems, such as notifications and backups,
+         *     since another cluster may still do that work. `POST /v1/snapshot/resume` resumes the work.
          */
         RestorePauseStatus: {
             /** @description The paused work, by kind; empty if nothing is paused. */
             items: components["schemas"]["PausedWork"][];
-            /** @description The reason for the pause, as a clause; empty if nothing is paused. */
+            /** @description The reason for the pause, as a phrase to show to the user. Empty if nothing is paused. */
             message: string;
             /**
-             * @description Whether the snapshot was restored as a drill, with the parameter `rehearsal`. Alert
-             *     receivers then stay paused even when a new agent joins the cluster, which otherwise resumes
-             *     them.
+             * @description Whether the snapshot was restored as a drill on a test cluster. After a normal restore,
+             *     alert notifications resume as soon as a new agent joins the cluster. After a drill, the
+             *     notifications stay paused even then.
              */
             rehearsal: boolean;
         };
-        /** @description What restoring a snapshot of the cluster's state would do. Changes of znodes are not covered. */
+        /**
+         * @description The result of a dry run of restoring the cluster's state from a snapshot file. It says what the
+         *     restore would do. Changes of ZooKeeper data are not covered.
+         */
         RestorePlan: {
-            /** @description What is paused after the restore. */
+            /**
+             * @description The work that would be paused after the restore, such as notifications and backups. Such
+             *     work is paused because it affects systems outside the cluster.
+             */
             paused?: components["schemas"]["RestorePauseStatus"];
             /**
              * Format: int64
@@ -7716,7 +8515,7 @@ export interface components {
             /** @description Warnings about what the restore would lose or repeat, as sentences. */
             warnings: string[];
         };
-        /** @description The result of restoring a snapshot. */
+        /** @description The response to a request to restore the cluster's state from a snapshot file. */
         RestoreReply: {
             /**
              * Format: int64
@@ -7725,48 +8524,56 @@ export interface components {
             bytes: number;
             /**
              * @description The container images that have to be pushed to the cluster again, as `PROJECT/NAME
-             *     (DIGEST)`. No server is known to have them, and a snapshot does not contain images.
+             *     (DIGEST)`. No server is known to have these images, and a snapshot does not contain images.
              */
             images_to_push?: string[];
             /**
              * Format: int64
-             * @description The index of the log entry that restored the snapshot.
+             * @description The index of the Raft log entry that restored the snapshot.
              */
             index: number;
             /** @description The restored secrets that none of this cluster's keys can decrypt. */
             lost_secrets?: string[];
-            /** @description What is paused after the restore. */
+            /**
+             * @description The work that is paused after the restore, such as notifications and backups. Such work is
+             *     paused because it affects systems outside the cluster.
+             */
             paused?: components["schemas"]["RestorePauseStatus"];
             /**
-             * @description Warnings about topics (message queues) that the restore has left unchanged, although they
-             *     are different in the snapshot.
+             * @description Warnings about topics (message queues). Each of these topics differs from its state in the
+             *     snapshot, but the restore has left the topic unchanged.
              */
             warnings?: string[];
             /**
              * Format: int64
-             * @description The number of ZooKeeper sessions that the restore has ended; absent if the znodes are
-             *     unchanged.
+             * @description The number of sessions of ZooKeeper clients that the restore has ended. orch serves such
+             *     clients in place of ZooKeeper. Absent if the restore has changed no ZooKeeper data.
              */
             zk_sessions_ended?: number | null;
             /**
              * Format: int64
-             * @description The number of ZooKeeper sessions that continue, because the restore has changed no znode.
+             * @description The number of sessions of ZooKeeper clients that continue, because the restore has changed
+             *     no ZooKeeper data. orch serves such clients in place of ZooKeeper.
              */
             zk_sessions_kept?: number | null;
             /**
              * Format: int64
              * @description The number of ZooKeeper sessions that the restore has ended, but whose clients may not know
-             *     that yet. Until such a client reconnects or times out, no ephemeral znode can be created
-             *     under the same parent as one of its session's ephemeral znodes.
+             *     that yet. Such a session may have owned ephemeral znodes, which are temporary entries in
+             *     ZooKeeper's tree, used for locks. Until the session's client reconnects or times out, no new
+             *     ephemeral znode can be created under the parents of those entries.
              */
             zk_sessions_revoked?: number | null;
         };
-        /** @description The requests for TLS certificates (ACME orders) that are being retried. */
+        /**
+         * @description The response to a request to retry failed orders. An order is orch's request to an ACME
+         *     certificate authority for a TLS certificate.
+         */
         RetriedOrders: {
             /** @description The host names for which a certificate is requested again. */
             hosts: string[];
         };
-        /** @description A request to run steps again. */
+        /** @description A request to retry a run of a workflow, by executing some of its steps again. */
         RetryRequest: {
             /**
              * @description The name of the step from which the run is repeated. If absent, all steps that have failed
@@ -7774,22 +8581,28 @@ export interface components {
              */
             from?: string | null;
         };
-        /** @description A revision of a variable. */
+        /**
+         * @description One revision of a variable, in a response. A variable is a configuration value that the cluster
+         *     stores under a path. Each write makes a numbered revision.
+         */
         Revision: {
             /** @description The time when the revision was written. */
             at: components["schemas"]["Time"];
-            /** @description After a rollback, the deployments that bring the value to jobs; absent if there are none. */
+            /**
+             * @description The deployments that bring the value to jobs. Only in the response to rolling the variable
+             *     back to an earlier value, and absent if there are none.
+             */
             deployments?: components["schemas"]["ValueDeployments"];
             /**
              * Format: int64
-             * @description The index of the write that created the revision.
+             * @description The index, in the cluster's Raft log, of the write that created the revision.
              */
             index: number;
             /** @description Whether the value is JSON. */
             json: boolean;
             /**
-             * @description Whether the variable is locked, so that the projects or jobs that inherit it can't override
-             *     it.
+             * @description Whether the variable is locked. Projects inherit the cluster's variables, and jobs inherit
+             *     their project's variables. They can't override a locked variable.
              */
             locked: boolean;
             /**
@@ -7800,16 +8613,27 @@ export interface components {
             /** @description The value as text; absent if the variable was deleted. */
             value?: string | null;
         };
-        /** @description A request to create or replace a custom role. */
+        /**
+         * @description A request to create or replace a custom role. A role is a named set of permissions for access
+         *     control.
+         */
         RoleRequest: {
-            /** @description The permissions of the role: `VERB:KIND`, or `VERB:KIND:PATTERN`. */
+            /**
+             * @description The permissions of the role, each as `VERB:KIND` or `VERB:KIND:PATTERN`. For example,
+             *     `read:job` allows reading jobs, and `write:job:web-*` allows changing the jobs whose names
+             *     match `web-*`.
+             */
             rules: string[];
         };
-        /** @description A role. */
+        /**
+         * @description A response that describes a role. A role is a named set of permissions. A binding grants the
+         *     role to a user, a group, an API token, a job or a Git source.
+         */
         RoleRow: {
             /**
-             * @description The bindings that grant this role to users, groups, tokens and others, as far as the caller
-             *     may see them.
+             * @description The bindings that grant this role. Each names one holder: a user, a group, an API token, a
+             *     job or a source (a Git repository that the cluster deploys from). The list has only the
+             *     bindings that the caller may see.
              */
             bindings: components["schemas"]["BindingRow"][];
             /** @description Whether the role is one of the four predefined roles that every cluster has. */
@@ -7824,53 +8648,61 @@ export interface components {
             /**
              * Format: int64
              * @description The version to roll back to [default: the last healthy version that differs from the current
-             *     one]. The default skips versions that were part of a release (a submission of several jobs
-             *     together) that failed and was undone.
+             *     one]. The default is never a version from a failed release that was undone. A release is a
+             *     submission of several jobs together.
              */
             version?: number | null;
         };
         /**
-         * @description A request to return a source (a Git repository from which orch deploys) to a commit that it
-         *     applied earlier.
+         * @description A request to return a source to a commit that it applied earlier. A source is a Git repository
+         *     whose job files orch applies to a project (GitOps).
          */
         RollbackSource: {
             /**
              * @description Whether to apply the commit even if jobs then get new, empty volumes in place of volumes
-             *     with data, as after renaming a directory. Only a source with the setting `separate` needs
-             *     this confirmation.
+             *     with data, as after renaming a directory. This confirmation is needed only if the source
+             *     treats each directory with a Compose file as a separate application (the setting
+             *     `separate`).
              */
             accept_empty?: boolean;
             /**
-             * @description Whether to stop the jobs and remove the other objects that the earlier commit does not
-             *     define, regardless of how many they are.
+             * @description Whether to clean up objects that the earlier commit does not define. Jobs are stopped, and
+             *     other objects are removed. Removing over a third of the source's jobs or objects needs a
+             *     confirmation. Setting this field gives that confirmation too.
              */
             prune?: boolean;
             /**
-             * @description The ID, or its first characters, of the earlier applied commit to return to [default: the
-             *     last earlier commit that was healthy].
+             * @description The commit to return to, as a full or abbreviated ID. The source must have applied this
+             *     commit before [default: the last earlier commit that was healthy].
              */
             to?: string | null;
         };
-        /** @description A request to replace the certificate authority. */
+        /**
+         * @description A request to replace the cluster's certificate authority with a new one. The authority issues
+         *     the certificates of servers, agents and proxies.
+         */
         RotateRequest: {
             /**
-             * @description How long the current authority is still trusted after it has been replaced. If this is
-             *     absent, it is trusted for 24 hours.
+             * @description How long the old certificate authority is still trusted after the replacement. The default
+             *     is 24 hours.
              */
             keep?: string | null;
         };
-        /** @description A route: a port of a job that is exposed through proxies, which are orch's load balancers. */
+        /**
+         * @description A route, in a response. A route exposes a port of a job through proxies, which are orch's load
+         *     balancers.
+         */
         RouteRow: {
             /**
-             * @description The names of the groups of proxies that serve the route. Proxies that belong to no group
-             *     serve it too.
+             * @description The names of the groups of proxies that serve the route. A proxy joins a group by being
+             *     started with the flag `--proxy-group`. A proxy without that flag serves all routes.
              */
             groups: string[];
             /** @description The job. */
             job: string;
             /**
-             * @description How proxies handle the route's traffic: the value of the key `mode` in the job file, for
-             *     example `http`.
+             * @description How proxies handle the route's traffic, for example `http`. The job file sets this with the
+             *     route's key `mode`.
              */
             mode: string;
             /**
@@ -7892,19 +8724,22 @@ export interface components {
              * @description The number of replicas that receive the route's traffic.
              */
             ready: number;
-            /** @description The job-file keys of the rules that the route uses, for example `rate_limit`. */
+            /**
+             * @description The traffic rules that the job file sets for the route. Each is named by its key in the job
+             *     file, for example `rate_limit`.
+             */
             rules: string[];
             /**
-             * @description A map from each entry of `places` that has a host name to its URL. An entry is present only
-             *     while a proxy serves it.
+             * @description The route's URLs. Each key is a host name of the route, followed by the path. The value is
+             *     the full URL for that host name and path. A URL is listed only while a proxy serves the URL.
              */
             urls?: {
                 [key: string]: string;
             };
         };
         /**
-         * @description The result of storing or testing a Prometheus rule file. A test evaluates the file's rules
-         *     against past metrics, to show which alerts would have fired.
+         * @description The response to a request to store or test a Prometheus rule file. A test evaluates the file's
+         *     rules against past metrics, to show which alerts would have fired.
          */
         RuleFileReport: {
             /**
@@ -7921,13 +8756,13 @@ export interface components {
             file: string;
             /**
              * Format: int64
-             * @description The number of further alerts that would have fired, but are left out of the list `alerts`.
-             *     Counted only when the file is tested.
+             * @description The number of alerts that would have fired in the tested period, but that this response does
+             *     not list. Counted only when the file is tested.
              */
             more: number;
             /**
-             * @description The project to which the file belongs. Null if it belongs to the cluster, so that its rules
-             *     see the metrics of the whole cluster.
+             * @description The project to which the file belongs. Null if the file belongs to the cluster. The rules of
+             *     such a file see the metrics of the whole cluster.
              */
             project?: string | null;
             /**
@@ -7935,10 +8770,13 @@ export interface components {
              * @description The number of rules in the file.
              */
             rules: number;
-            /** @description Warnings about the file, for example about metrics that have no series. */
+            /** @description Warnings about the file, for example that a rule reads a metric for which there is no data. */
             warnings: string[];
         };
-        /** @description A run, which is one numbered execution of a workflow, as it appears in a list. */
+        /**
+         * @description A run of a workflow, in a response that lists runs. A run is one numbered execution of a
+         *     workflow.
+         */
         RunRow: {
             /** @description The ID of the Git commit that the run is for. */
             commit?: string | null;
@@ -7955,7 +8793,10 @@ export interface components {
             paused: boolean;
             /** @description The owning project. */
             project: string;
-            /** @description A stable code for `message`, if it has one. */
+            /**
+             * @description A stable, machine-readable code for the reason for the current state, if that reason has a
+             *     code.
+             */
             reason_code?: string | null;
             /**
              * Format: int32
@@ -7976,15 +8817,21 @@ export interface components {
              */
             steps_ended: number;
             /**
-             * @description A shorter form of `message`, for the case that `message` ends by suggesting a command with
-             *     which to continue the run: the same text without that command.
+             * @description The explanation of the current state, without a suggested command. The full explanation is
+             *     in the field `message`, and may end with a command that the user can enter to continue the
+             *     run. This field is present only if `message` ends with such a command.
              */
             summary?: string | null;
-            /** @description The scheduled time that the run is for, with the offset of the schedule's zone. */
+            /**
+             * @description For a scheduled run, the time for which it was scheduled. It includes the UTC offset of the
+             *     schedule's time zone.
+             */
             time?: string | null;
             /**
              * @description What started the run: `hand` (a manual request), `schedule`, `webhook`, `run` (another run),
-             *     `variable`, `completed`, `failed`, `deployed`, `push` (a Git commit) or `backfill`.
+             *     `variable` (a variable was written), `push` (a Git commit), `backfill` (a request to catch
+             *     up on past scheduled times), `completed` (another job has succeeded), `failed` (another job
+             *     has failed), or `deployed` (another job was deployed).
              */
             trigger: string;
             /**
@@ -7994,8 +8841,9 @@ export interface components {
             version: number;
         };
         /**
-         * @description The reply to a webhook call that started no run, because the workflow has `overlap: skip` and an
-         *     earlier run is still active.
+         * @description The response to an incoming webhook request, if the request did not start the workflow. An
+         *     earlier run is still active, and the workflow's setting `overlap: skip` forbids starting another
+         *     run meanwhile.
          */
         RunSkipped: {
             /** @description The reason why no run was started. */
@@ -8004,54 +8852,68 @@ export interface components {
             state: components["schemas"]["RunSkippedState"];
         };
         /**
-         * @description The state of a run that was not started.
+         * @description The state in the response to a webhook request that started no run of its workflow. It is
+         *     always `skipped`.
          * @enum {string}
          */
         RunSkippedState: "skipped";
         /**
-         * @description The state of a run.
+         * @description The state of a run of a workflow, in a response. A run is one numbered execution of a
+         *     workflow. `queued` means that the run waits for an earlier run of the same workflow.
          * @enum {string}
          */
         RunState: "queued" | "running" | "succeeded" | "failed" | "cancelled";
-        /** @description A run, which is one numbered execution of a workflow, with its steps. */
+        /**
+         * @description A response that describes a run of a workflow, with its steps. A run is one numbered execution
+         *     of a workflow.
+         */
         RunStatus: components["schemas"]["RunRow"] & {
             /** @description The run's inputs. */
             inputs: Record<string, never>;
             /**
-             * @description The hash of the latest entry in the run's ledger, the hash-chained log of what has happened
-             *     in the run.
+             * @description The hash of the latest entry in the run's ledger. The ledger is a hash-chained log of what
+             *     has happened in the run.
              */
             ledger: string;
             /** @description The run's outputs, once it has succeeded. */
             outputs?: Record<string, never>;
-            /** @description The amounts that the run and its steps have spent, with their budgets. */
+            /**
+             * @description The amounts that the run and the run's steps have spent. Each amount is listed with the
+             *     budget that applies. A budget limits what runs of workflows may spend.
+             */
             spending?: components["schemas"]["Spending"][];
             /** @description The run's steps, in the order of the job file. */
             tree: components["schemas"]["StepRow"][];
         };
-        /** @description A run (one execution) of a workflow. */
+        /**
+         * @description The data of the web console's page about one run of a workflow. A run is one execution of the
+         *     workflow. The server sends this data and its updates over a WebSocket.
+         */
         RunView: {
             /**
              * @description The cells of the run's steps, by step and cell number. A cell is the execution of a step for
-             *     one combination of its `matrix` values. At most 200 cells of each step are included,
-             *     preferring those that have not succeeded.
+             *     one combination of its `matrix` values. At most 200 cells of each step are included. If a
+             *     step has more, the cells that have not succeeded are chosen first.
              */
             cells: {
                 [key: string]: {
                     [key: string]: components["schemas"]["CellRow"];
                 };
             };
-            /** @description The run's status. Its steps are not included here, but in this view's field `steps`. */
+            /** @description The run's status, without the list of steps. The steps are in the separate field `steps`. */
             status: components["schemas"]["RunStatus"];
             /**
-             * @description The run's steps, by their position in the job file. The individual executions of each step
-             *     are not included here, but in this view's field `cells`.
+             * @description The run's steps, by their position in the job file. A step can run once for each combination
+             *     of values in a `matrix`. Those executions are in the separate field `cells`.
              */
             steps: {
                 [key: string]: components["schemas"]["StepRow"];
             };
         };
-        /** @description How many runs were changed. */
+        /**
+         * @description The response to a request that changes runs of workflows, for example by pausing or cancelling
+         *     them. It counts the changed runs.
+         */
         RunsChanged: {
             /**
              * Format: int32
@@ -8059,7 +8921,10 @@ export interface components {
              */
             changed: number;
         };
-        /** @description Runs of all workflows. */
+        /**
+         * @description The data of the web console's page that lists the runs of all workflows. A run is one execution
+         *     of a workflow. The server sends this data and its updates over a WebSocket.
+         */
         RunsView: {
             /** @description Steps that wait for approval. */
             gates: {
@@ -8084,7 +8949,10 @@ export interface components {
         };
         /** @description A request to change the number of replicas of a service. */
         ScaleRequest: {
-            /** @description How long an autoscaled service keeps this number, for example `2h` [default: 1h]. */
+            /**
+             * @description How long an autoscaled service keeps the requested number of replicas before autoscaling
+             *     resumes, for example `2h` [default: 1h].
+             */
             for?: string | null;
             /**
              * Format: int32
@@ -8092,7 +8960,10 @@ export interface components {
              */
             replicas: number;
         };
-        /** @description A schedule of a workflow. */
+        /**
+         * @description A schedule of a workflow, in a response. A schedule starts runs of the workflow at set times,
+         *     like cron.
+         */
         ScheduleRow: {
             backfill?: components["schemas"]["BackfillStatus"] | null;
             /** @description The workflow. */
@@ -8106,11 +8977,11 @@ export interface components {
             /** @description The schedule's times, for example `30 2 * * * (Europe/Berlin)`. */
             schedule: string;
         };
-        /** @description A version of a secret. */
+        /** @description One version of a secret, in a response. The secret's value is not included. */
         SecretRow: {
-            /** @description The jobs that use the secret; only for the newest version. */
+            /** @description The jobs that use the secret. Present only if this is the secret's newest version. */
             jobs?: string[];
-            /** @description The ID of the key, in the cluster's keyring, with which this version is encrypted. */
+            /** @description The ID of the encryption key with which the cluster has encrypted this version. */
             key: string;
             /**
              * @description Whether the cluster lacks the key with which this version is encrypted, so that the value
@@ -8131,7 +9002,7 @@ export interface components {
             /** @description The caller that wrote the version. */
             written_by: string;
         };
-        /** @description The result of writing a secret. */
+        /** @description The response to a request to write a secret's value. */
         SecretWritten: {
             /** @description Whether the write has created a new version. */
             changed: boolean;
@@ -8140,8 +9011,8 @@ export interface components {
             /** @description The jobs whose replicas are replaced so that they get the new value. */
             restarted: string[];
             /**
-             * @description The jobs whose replicas keep running, and get a signal such as SIGHUP because of the new
-             *     value.
+             * @description The jobs that are told about the new value by a signal, such as SIGHUP. The replicas of
+             *     these jobs keep running.
              */
             signalled: string[];
             /**
@@ -8151,64 +9022,70 @@ export interface components {
             version: number;
         };
         /**
-         * @description The fault of a running server: its disk completes no write, or other servers can't call it.
+         * @description Why a server is failing although it runs, in a response. `disk_stalled`: the server's disk
+         *     completes no write. `unreachable`: other servers can't connect to the server.
          * @enum {string}
          */
         ServerFault: "disk_stalled" | "unreachable";
-        /** @description A server in a list. */
+        /** @description One server of the cluster, in a response that lists servers. */
         ServerRow: {
             /** @description The address of the server's API, as `host:port`. */
             api_addr: string;
             /**
              * Format: int64
-             * @description The index of the last applied log entry; absent if the server is unreachable.
+             * @description The index of the last Raft log entry that the server has applied to its state; absent if the
+             *     server is unreachable.
              */
             applied_index?: number | null;
             /**
              * Format: int64
-             * @description The milliseconds by which the server's clock is ahead of cluster time, the common clock that
-             *     the leader keeps; negative if it is behind. Absent if the server is unreachable, or runs an
-             *     older release of orch.
+             * @description The milliseconds by which the server's clock is ahead of cluster time; negative if the
+             *     server's clock is behind. Cluster time is the common clock that the leader keeps. Absent if
+             *     the server is unreachable, or runs an older release of orch.
              */
             clock_ahead_ms?: number | null;
             fault?: components["schemas"]["ServerFault"] | null;
-            /** @description The server's `fault` in words. */
+            /** @description Why the server is failing although it runs, in words; absent if no fault is known. */
             fault_message?: string | null;
             /**
              * Format: int32
-             * @description The newest version of the Raft log's data format that the server supports; absent if it is
-             *     unreachable. The cluster uses the newest format that all servers support.
+             * @description The newest version of the cluster's storage format that the server supports; absent if the
+             *     server is unreachable. Release 0.5 supports format 5. The cluster uses the newest format
+             *     that all servers support.
              */
             format?: number | null;
             /** @description The ID of the server's data directory, as 16 hexadecimal digits. */
             id: string;
             /**
              * Format: int64
-             * @description The index of the server's last log entry; absent if it is unreachable.
+             * @description The index of the last entry in the server's Raft log; absent if the server is unreachable.
              */
             last_log_index?: number | null;
             /** @description The server's name, chosen by the operator. */
             name: string;
             /** @description Whether the server responded. */
             reachable: boolean;
-            /** @description The server's role: `leader`, `follower` or `learner`. */
+            /**
+             * @description The server's role: `leader`, `follower` or `learner`. A learner is a server that does not
+             *     vote.
+             */
             role: string;
             /** @description The address of the server's gRPC port, as `host:port`. */
             rpc_addr: string;
             /** @description The server's version; absent if it is unreachable. */
             version?: string | null;
             /**
-             * @description The address of the server's ZooKeeper endpoint, as `host:port`; absent if it has none or is
-             *     unreachable.
+             * @description The address at which the server serves ZooKeeper clients without TLS, as `host:port`. Absent
+             *     if the server has no such port, or is unreachable.
              */
             zk_addr?: string | null;
             /**
-             * @description The address of the server's ZooKeeper endpoint with TLS, as `host:port`; absent if it has
-             *     none or is unreachable.
+             * @description The address at which the server serves ZooKeeper clients with TLS, as `host:port`. Absent if
+             *     the server has no such port, or is unreachable.
              */
             zk_tls_addr?: string | null;
         };
-        /** @description The traffic of a port of a service. */
+        /** @description The traffic that proxies have sent to one port of a service, in a response. */
         ServiceUse: {
             /**
              * Format: int64
@@ -8238,7 +9115,7 @@ export interface components {
             requests: number;
             /**
              * Format: double
-             * @description Retries on another replica, per second.
+             * @description The number of times per second that proxies retried on another replica of the service.
              */
             retries: number;
             /**
@@ -8247,17 +9124,17 @@ export interface components {
              */
             slowest?: number | null;
         };
-        /** @description The traffic through proxies. */
+        /** @description A response with the traffic that proxies, orch's load balancers, have sent to services. */
         ServicesReply: {
             at?: components["schemas"]["Time"] | null;
-            /** @description The reasons why data is missing. */
+            /** @description The reasons why some of the traffic data is missing. */
             gaps?: string[];
             /** @description Ports of services, the busiest first. */
             services: components["schemas"]["ServiceUse"][];
         };
         /**
-         * @description A login session of a browser. Its credential has two halves: one is set as a cookie, and the
-         *     other is in this reply.
+         * @description The response to a login from a browser. The credential of the new session has two halves. One
+         *     half is set as a cookie, and the other half is in this response.
          */
         SessionOpened: {
             /**
@@ -8267,13 +9144,13 @@ export interface components {
             session: string;
         };
         /**
-         * @description Changes of a project's budget, which limits what its workflows may spend in each period.
-         *     Settings that are left out are not changed.
+         * @description A request to change a project's budget. The budget limits what the project's workflows may spend
+         *     in each period. Settings that are left out are not changed.
          */
         SetBudget: {
             /**
-             * @description What happens to the project's runs when a limit is reached. With `fail`, they fail. With
-             *     `approve`, they wait until the limit is raised or the next period begins.
+             * @description What happens to the project's runs when a limit is reached. With `fail`, the runs fail. With
+             *     `approve`, the runs wait until the limit is raised or the next period begins.
              * @default null
              */
             else: string | null;
@@ -8291,14 +9168,15 @@ export interface components {
              */
             period: string | null;
             /**
-             * @description The percentages of a limit at which a warning is given when spending reaches them.
+             * @description The thresholds for warnings, as percentages of a limit. A warning is given when spending
+             *     reaches a threshold.
              * @default null
              */
             warn: number[] | null;
         };
         /**
-         * @description The result of setting cluster time, the common clock by which schedules, deadlines and tokens
-         *     are measured.
+         * @description The response to a request to set cluster time. Cluster time is the common clock by which
+         *     schedules, deadlines and tokens are measured.
          */
         SetTimeReply: {
             /** @description Cluster time now. */
@@ -8310,7 +9188,10 @@ export interface components {
              */
             moved_ms: number;
         };
-        /** @description A consumer's request to acknowledge or reject messages that a subscription has delivered to it. */
+        /**
+         * @description A consumer's request to acknowledge or reject messages. The consumer got the messages from a
+         *     topic, which is a message queue.
+         */
         SettleRequest: {
             /**
              * @description One acknowledgement or rejection for each message, in order. Each is applied or refused
@@ -8318,7 +9199,10 @@ export interface components {
              */
             answers: components["schemas"]["DeliveryAnswer"][];
         };
-        /** @description A silence, which mutes the notifications of matching alerts for some time. */
+        /**
+         * @description A silence, as the API returns it. A silence mutes the notifications of matching alerts for some
+         *     time.
+         */
         SilenceRow: {
             /** @description The name of the alerts that are silenced. If it is empty, alerts of any name match. */
             alert: string;
@@ -8327,8 +9211,8 @@ export interface components {
             /** @description The caller that created the silence. */
             created_by: string;
             /**
-             * @description Further conditions on an alert's labels, which it must meet to be silenced. They use
-             *     Alertmanager's syntax, for example `severity=~"page|critical"`.
+             * @description Conditions on an alert's labels, in Alertmanager's syntax, for example
+             *     `severity=~"page|critical"`. Only the alerts that meet these conditions are silenced.
              */
             filters?: string[];
             /**
@@ -8341,7 +9225,10 @@ export interface components {
              * @description The silence's ID.
              */
             id: number;
-            /** @description The labels that an alert must all have to be silenced. */
+            /**
+             * @description Labels that select the alerts to silence. Only the alerts that have all of these labels are
+             *     silenced.
+             */
             matchers: {
                 [key: string]: string;
             };
@@ -8351,27 +9238,28 @@ export interface components {
             /** @description The time when the silence expires. */
             until: components["schemas"]["Time"];
             /**
-             * @description Warnings about label conditions in `matchers` or `filters` that probably don't select the
-             *     intended alerts.
+             * @description Warnings about likely mistakes in the conditions that select alerts by label. A condition
+             *     with such a mistake does not select the intended alerts.
              */
             warnings?: string[];
         };
         /**
-         * @description A variable that contributes a value for a key (a path such as `cache/host`) in one of three
-         *     layers: the cluster, a project, which inherits from the cluster, or a job, which inherits from
-         *     its project.
+         * @description One variable that defines a configuration key, in a response that explains the key's value. A
+         *     key is a path such as `cache/host`. Variables are set in three layers: the cluster, a project
+         *     and a job. A project inherits from the cluster, and a job from its project.
          */
         Source: {
             /**
-             * @description The variable's effect on the key's final value: `used`, `partly used`, `overridden` by a
-             *     more specific layer, or `ignored` because a layer that it inherits from has locked the key.
+             * @description The variable's effect on the key's final value: `used`, `partly used`, `overridden` or
+             *     `ignored`. `overridden`: a more specific layer sets the key. `ignored`: a more general layer
+             *     has locked the key.
              */
             effect: string;
             /** @description The variable's layer: `cluster`, `project` or `job`. */
             layer: string;
             /**
-             * @description Whether the variable is locked, so that the projects or jobs that inherit it can't override
-             *     it.
+             * @description Whether the variable is locked. Projects inherit the cluster's variables, and jobs inherit
+             *     their project's variables. They can't override a locked variable.
              */
             locked: boolean;
             /**
@@ -8383,25 +9271,25 @@ export interface components {
             path: string;
             /**
              * Format: int64
-             * @description The variable's revision.
+             * @description The number of the variable's revision. Each write makes a numbered revision.
              */
             revision: number;
             /** @description The variable's value for the key. */
             value: Record<string, never>;
         };
         /**
-         * @description What would change if a source (a Git repository from which orch deploys) were asked to sync,
-         *     that is to apply its commit, now.
+         * @description A response that shows what a sync of a source would change now. A source is a Git repository
+         *     whose job files orch applies to a project (GitOps). Applying a commit is called a sync.
          */
         SourceDiff: {
             /**
-             * @description Whether so much has left the repository that removing it from the cluster needs a
-             *     confirmation: a sync request with `prune`.
+             * @description Whether the sync would remove so many objects from the cluster that it needs a confirmation.
+             *     To confirm, send a sync request with `prune`.
              */
             blocked: boolean;
             /** @description The commit that the sync would apply. */
             commit: components["schemas"]["CommitRow"];
-            /** @description The changes, in their order. */
+            /** @description The changes that the sync would make, in order. */
             items: components["schemas"]["SourceDiffRow"][];
             /** @description The reasons why the commit would be refused. */
             problems: components["schemas"]["SourceProblem"][];
@@ -8409,17 +9297,18 @@ export interface components {
             warnings: string[];
         };
         /**
-         * @description A change to one object, such as a job, that a sync would make. A sync applies a commit of a Git
-         *     repository to a project.
+         * @description A change that a sync would make to one object, such as a job, in a response. A sync applies a
+         *     commit of a Git repository to a project.
          */
         SourceDiffRow: {
             /**
-             * @description What the sync does with the object: `create`, `update`, `start`, `adopt` (it already exists
-             *     as defined, and is managed from the repository from now on), `prune` (it has left the
-             *     repository, and is stopped or removed), or `orphan` (it has left the repository, but stays).
+             * @description What the sync does with the object: `create`, `update`, `start`, `adopt`, `prune` or
+             *     `orphan`. `adopt`: the object already exists as defined, and is managed from the repository
+             *     from now on. `prune`: the object has left the repository, and is stopped or removed.
+             *     `orphan`: the object has left the repository, but stays in the cluster.
              */
             action: string;
-            /** @description The caller whose change by hand the sync undoes. */
+            /** @description The caller that has changed the object by hand, if the sync would undo that change. */
             changed_by?: string | null;
             /** @description The fields that would change; only if the caller may read objects of this kind. */
             changes: components["schemas"]["FieldChange"][];
@@ -8431,18 +9320,18 @@ export interface components {
             name: string;
         };
         /**
-         * @description The kind of an object that is defined in a source, a Git repository from which orch deploys.
-         *     `rules` are alert rules.
+         * @description The kind of an object that a source defines. A source is a Git repository whose job files
+         *     orch applies to a project (GitOps). `rules` are alert rules.
          * @enum {string}
          */
         SourceItemKind: "job" | "variable" | "policy" | "rules";
         /**
-         * @description A job, variable, policy or set of alert rules that is managed by a source, a Git repository from
-         *     which orch deploys.
+         * @description An object that a source manages, in a response: a job, a variable, a policy or a set of alert
+         *     rules. A source is a Git repository whose job files orch applies to a project (GitOps).
          */
         SourceItemRow: {
             changed_at?: components["schemas"]["Time"] | null;
-            /** @description The caller that has changed the item by hand. */
+            /** @description The caller that has changed the object by hand, instead of through the repository. */
             changed_by?: string | null;
             /** @description The health of a job: `healthy`, `progressing` or `degraded`. */
             health?: string | null;
@@ -8454,20 +9343,24 @@ export interface components {
             state: components["schemas"]["SourceItemState"];
         };
         /**
-         * @description Whether an object is as it is defined in its source, the Git repository from which orch
-         *     deploys it. `drifted`: it was changed by hand. `reverted`: its deployment was reverted.
-         *     `orphaned`: it is no longer in the repository.
+         * @description The state of an object, such as a job, that orch deploys from a Git repository. `synced`:
+         *     the object matches its definition in the repository. `drifted`: the object was changed by
+         *     hand. `reverted`: the job's deployment was undone. `orphaned`: the object is no longer in
+         *     the repository.
          * @enum {string}
          */
         SourceItemState: "synced" | "drifted" | "reverted" | "orphaned";
-        /** @description A reason why a commit of a Git repository can't be applied, such as an error in a job file. */
+        /**
+         * @description A reason why orch can't deploy a commit of a Git repository, in a response. An example is an
+         *     error in a job file.
+         */
         SourceProblem: {
             /**
              * Format: int32
              * @description The column, from 1; 0 if unknown.
              */
             column: number;
-            /** @description The path in the repository; empty if it concerns no file. */
+            /** @description The path of the affected file in the repository; empty if the problem concerns no file. */
             file: string;
             /**
              * Format: int32
@@ -8476,16 +9369,16 @@ export interface components {
             line: number;
             /** @description The problem in words. */
             message: string;
-            /** @description The position and the message as one line. */
+            /** @description The problem as one line of text: the position in the file, followed by the explanation. */
             text: string;
         };
         /**
-         * @description A source, as it appears in a list. A source is a Git repository that orch polls, and whose job
-         *     files it applies to a project (GitOps). Applying a commit is called a sync.
+         * @description A source, in a response that lists sources. A source is a Git repository whose job files orch
+         *     applies to a project (GitOps). Applying a commit is called a sync.
          */
         SourceRow: {
             commit?: components["schemas"]["CommitRow"] | null;
-            /** @description Why the last request for a sync or rollback has ended without a sync. */
+            /** @description Why the last request for a sync or rollback was not carried out. */
             declined?: string | null;
             /** @description The URL of the repository. */
             git: string;
@@ -8495,9 +9388,9 @@ export interface components {
              */
             health: string;
             /**
-             * @description Whether the cluster matches the commit that the source should run (`target`). That means
-             *     that the commit is applied, its batch jobs and workflow runs have succeeded, nothing was
-             *     changed by hand or reverted, and no removal waits for a confirmation.
+             * @description Whether the cluster matches the commit that the source should deploy. If so, the commit is
+             *     applied, and its batch jobs and workflow runs have succeeded. Also, nothing was changed by
+             *     hand or reverted, and no removal waits for a confirmation.
              */
             in_sync: boolean;
             /**
@@ -8507,14 +9400,14 @@ export interface components {
             jobs: number;
             /**
              * Format: int64
-             * @description The number of the last sync; 0 without one.
+             * @description The sequence number of the source's last sync; 0 if there has been no sync.
              */
             last_sync: number;
-            /** @description The reason for the state, and what to do. */
+            /** @description The reason for the source's current state, and what to do about it. */
             message: string;
             /** @description The source's name in its project. */
             name: string;
-            /** @description The directory; empty for the whole repository. */
+            /** @description The directory in the repository that has the files to apply; empty for the whole repository. */
             path: string;
             /** @description The owning project. */
             project: string;
@@ -8525,59 +9418,72 @@ export interface components {
             /** @description The source's state. */
             state: components["schemas"]["SourceRowState"];
             synced_at?: components["schemas"]["Time"] | null;
-            /** @description The ID of the commit that the source should run. */
+            /** @description The ID of the commit that the source should deploy. That commit may not be applied yet. */
             target?: string | null;
             /**
-             * @description Why a batch job of the last applied commit, or a workflow run that this commit started, has
-             *     failed.
+             * @description The reason for the failure of a batch job or workflow run. Only batch jobs and workflow runs
+             *     of the last applied commit count.
              */
             work_error?: string | null;
             /**
-             * @description Whether batch jobs or workflow runs of the last applied commit are in progress. A run that
-             *     waits at a gate, such as an approval step, does not count.
+             * @description Whether batch jobs or workflow runs of the last applied commit are in progress. A workflow
+             *     run that only waits at a step such as an approval does not count.
              */
             working?: boolean;
         };
         /**
-         * @description The state of a source (a Git repository from which orch deploys), or of a preview (a
-         *     temporary deployment of one branch). `out_of_sync`: a commit has yet to be requested or
-         *     promoted. `drifted`: something was changed by hand. `held`: the source was rolled back.
-         *     `blocked`: removing what has left the repository needs a confirmation. `unreachable`: the
-         *     Git server fails, or lacks the ref. `waiting`, `refused` and `ended` occur only for a branch
-         *     whose preview does not exist at present.
+         * @description The state of a source or of a preview, in a response. A source is a Git repository from
+         *     which orch deploys. A preview is a temporary deployment of one branch. `out_of_sync`: the
+         *     source waits for a request to deploy, or waits until another source has deployed a commit
+         *     first. `drifted`: something was changed by hand. `reverted`: a job's deployment was undone.
+         *     `held`: the source stays at an older commit after a rollback. `blocked`: a confirmation is
+         *     needed to remove objects that the repository no longer defines. `unreachable`: the Git
+         *     server fails, or lacks the ref. Three states are for a branch that has no preview at
+         *     present. `waiting`: the preview is yet to be created. `refused`: the preview could not be
+         *     created. `ended`: the preview has expired or was deleted.
          * @enum {string}
          */
         SourceRowState: "pending" | "syncing" | "deploying" | "synced" | "out_of_sync" | "drifted" | "reverted" | "blocked" | "held" | "suspended" | "failed" | "unreachable" | "waiting" | "refused" | "ended";
         /**
-         * @description A source, with the objects that it manages and its history. A source is a Git repository that
-         *     orch polls, and whose job files it applies to a project (GitOps). Applying a commit is called a
-         *     sync.
+         * @description A response that describes a source, with the objects that it manages and its history. A source
+         *     is a Git repository whose job files orch applies to a project (GitOps). Applying a commit is
+         *     called a sync.
          */
         SourceStatus: components["schemas"]["SourceRow"] & {
             healthy_since?: components["schemas"]["Time"] | null;
             /** @description The source's syncs, newest first. */
             history: components["schemas"]["SyncRow"][];
-            /** @description Whether the source has a secret for webhooks. */
+            /**
+             * @description Whether a webhook secret is set up for the source. With a webhook, the Git server tells orch
+             *     about a push, so that orch need not wait for its next poll.
+             */
             hook: boolean;
             /** @description The jobs, variables, policies and alert rules that the source manages. */
             items: components["schemas"]["SourceItemRow"][];
-            /** @description Why the last result of a sync could not be posted to the URL of the setting `notify`. */
+            /**
+             * @description A source can post the result of each sync to a URL (the setting `notify`). This is the
+             *     reason why the last result could not be posted.
+             */
             notify_error?: string | null;
             /**
-             * @description If this source deploys the preview of a branch: the source that created the preview, as
-             *     `PROJECT/NAME`.
+             * @description The source that created this one, as `PROJECT/NAME`. Present only if this source was created
+             *     for a preview. A preview is a deployment of one branch in a separate, temporary project.
              */
             preview_of?: string | null;
             /**
-             * @description The source's previews: the branches that match its pattern for previews, and so get a
-             *     temporary project of their own.
+             * @description The source's previews. A preview deploys one branch into a temporary project of its own.
+             *     Each branch that matches the source's pattern for previews is listed.
              */
             previews: components["schemas"]["PreviewRow"][];
-            /** @description The reason why the list of branches in `previews` is outdated or incomplete. */
+            /**
+             * @description A preview is a temporary deployment of one branch. The source makes previews of the branches
+             *     whose names match a pattern. This is the reason why orch's list of the matching branches is
+             *     outdated or incomplete.
+             */
             previews_error?: string | null;
             /**
-             * @description The reasons why the commit that the source should run (`target`) can't be applied, such as
-             *     errors in its files.
+             * @description The reasons why the commit that the source should deploy can't be applied, such as errors in
+             *     its files.
              */
             problems: components["schemas"]["SourceProblem"][];
             /**
@@ -8590,18 +9496,21 @@ export interface components {
              *     since then. Absent if the source was suspended because of that loss.
              */
             put_by_warning?: string | null;
-            /** @description The roles that are bound to the source. */
+            /**
+             * @description The access roles that the source has, such as `developer`. These roles decide what the
+             *     source may deploy.
+             */
             roles: string[];
             /** @description The source's settings. */
             settings: components["schemas"]["PutSource"];
-            /** @description Whether the source is suspended. */
+            /** @description Whether the source is suspended, so that it applies no commits. */
             suspended: boolean;
             suspended_until?: components["schemas"]["Time"] | null;
         };
         /**
-         * @description What a project, a workflow, one run of a workflow, or one step has spent. Spending is counted in
-         *     named amounts: `cost` is money, and steps can report others, such as `tokens`. A budget sets
-         *     limits on these amounts.
+         * @description One row of a report on spending. It covers a project, a workflow, one run of a workflow, or one
+         *     step. Spending is counted in named amounts. The amount `cost` is money. Steps can report other
+         *     amounts, such as `tokens`. A budget sets limits on these amounts.
          */
         Spending: {
             /** @description The name of the workflow. Empty if the row covers a whole project. */
@@ -8610,15 +9519,15 @@ export interface components {
             limits: {
                 [key: string]: number;
             };
-            /** @description The amounts and limits in words. */
+            /** @description A summary in words of what was spent, and of the budget's limits. */
             message: string;
             /** @description The period of a project's budget: `day`, `week` or `month`. */
             period?: string | null;
             /** @description The project. */
             project: string;
             /**
-             * @description The amounts that running steps are still expected to spend, by name: their estimated
-             *     spending minus what they have spent so far.
+             * @description How much more the running steps are expected to spend, by the amount's name, such as `cost`.
+             *     Each value is the estimated total of those steps, minus what they have spent so far.
              */
             reserved: {
                 [key: string]: number;
@@ -8639,13 +9548,14 @@ export interface components {
             step: string;
         };
         /**
-         * @description A standing order: a setting that keeps acting on behalf of the caller that wrote it, its author.
-         *     Examples are a scheduled backup, an alert receiver and a webhook.
+         * @description A standing order, in a response. A standing order is a setting that keeps acting on behalf of
+         *     its author. The author is the caller that wrote the setting. Examples are a scheduled backup, an
+         *     alert receiver and a webhook.
          */
         StandingOrderRow: {
             /**
-             * @description The caller that wrote the setting; null if it was written before orch 0.5.0, or without a
-             *     token.
+             * @description The caller that wrote the setting; null if the setting was written before orch 0.5.0, or was
+             *     written without a token.
              */
             author?: string | null;
             /**
@@ -8655,16 +9565,19 @@ export interface components {
             loss?: string | null;
             /** @description The order's kind and name, in words. */
             order: string;
-            /** @description The order's project; none if it belongs to the cluster. */
+            /** @description The project of the standing order; null if the order belongs to the whole cluster. */
             project?: string | null;
             /** @description Whether the order is suspended because its author has lost access. */
             suspended: boolean;
-            /** @description A command with which to take the order over: the caller that runs it becomes the new author. */
+            /**
+             * @description The command line for taking over the standing order. Whoever runs this command becomes the
+             *     order's new author.
+             */
             takeover: string;
         };
         /**
-         * @description A request to start a backfill, which runs a scheduled workflow once for each time that its
-         *     schedule has in a past period.
+         * @description A request to start a backfill. A backfill runs a scheduled workflow for a past period, once for
+         *     each scheduled time in that period.
          */
         StartBackfill: {
             /**
@@ -8683,15 +9596,19 @@ export interface components {
             no_cache?: boolean;
             /**
              * Format: int32
-             * @description How many runs may run at the same time; 1 by default.
+             * @description The maximum number of the backfill's runs that are in progress at the same time. The default
+             *     is 1.
              */
             parallel?: number | null;
             /** @description The last day or time of the period, inclusive. */
             until: string;
         };
-        /** @description What would keep the jobs of a job file from starting. */
+        /** @description The response to a dry run that checks what would keep the jobs of a job file from starting. */
         StartPlanReply: {
-            /** @description Why no node could run a job or one of its steps; empty if each fits a node. */
+            /**
+             * @description The reasons why no node could run a job, or a step of a workflow. Empty if every job and
+             *     step fits on some node.
+             */
             placement: string[];
             /**
              * @description The reasons why a workflow's triggers, such as its schedule, would start no run, for example
@@ -8699,12 +9616,15 @@ export interface components {
              */
             triggers: string[];
         };
-        /** @description A request to restart a server with the orch executable that was uploaded to it. */
+        /**
+         * @description A request to upgrade a server. The server restarts with the orch executable that was uploaded
+         *     earlier.
+         */
         StartProgram: {
-            /** @description The SHA-256 of the received program. */
+            /** @description The SHA-256 of the uploaded executable. */
             sha256: string;
         };
-        /** @description A request to start a run. */
+        /** @description A request to start a run of a workflow. A run is one numbered execution of a workflow. */
         StartRun: {
             /** @description Values for the workflow's inputs. */
             inputs?: Record<string, never>;
@@ -8718,15 +9638,16 @@ export interface components {
         };
         /**
          * @description What a step of a workflow does. `task` runs a container or process, `job` starts or deploys
-         *     another job, and `publish` sends a message to a topic. The others wait: `approve` for an
-         *     approval, `signal` for a signal sent through the API, `sleep` for a time, and `check` for a
-         *     condition.
+         *     another job, and `publish` sends a message to a topic (a message queue). The others wait:
+         *     `approve` for an approval, `signal` for a signal sent through the API, `sleep` for a time,
+         *     and `check` for a condition.
          * @enum {string}
          */
         StepKind: "task" | "job" | "publish" | "approve" | "signal" | "sleep" | "check";
         /**
-         * @description A step in a run of a workflow. A step with a `matrix` executes once for each combination of the
-         *     matrix's values, and each such execution is called a cell. A step without a matrix has one cell.
+         * @description A step in a run of a workflow, in a response. A step with a `matrix` executes once for each
+         *     combination of the matrix's values. Each such execution is called a cell. A step without a
+         *     matrix has one cell.
          */
         StepRow: {
             /**
@@ -8751,21 +9672,24 @@ export interface components {
              * @description The number of cells that have failed.
              */
             cells_failed: number;
-            /** @description The command that lets the step continue, if `message` suggests one. */
+            /** @description A command that the user can enter to let the step continue, if orch suggests one. */
             command?: string | null;
             ended_at?: components["schemas"]["Time"] | null;
             /** @description The kind of the step. */
             kind: components["schemas"]["StepKind"];
             /**
-             * @description Why the last attempt failed: the text of `message` without the time until the next attempt.
-             *     Present only while the step's state is `retrying`.
+             * @description The reason why the step's last attempt failed. Present only while the step's state is
+             *     `retrying`.
              */
             last_failure?: string | null;
             /** @description The reason why the step is in its state, or what it waits for; may be empty. */
             message: string;
             /** @description The names of the steps that this step depends on. */
             needs: string[];
-            /** @description A stable code for `message`, if it has one. */
+            /**
+             * @description A stable, machine-readable code for the reason for the current state, if that reason has a
+             *     code.
+             */
             reason_code?: string | null;
             /**
              * @description The step's cells, at most 200; those that have not succeeded come first. A step without a
@@ -8778,55 +9702,63 @@ export interface components {
             /** @description The step's name. */
             step: string;
             /**
-             * @description A shorter form of `message`, for the case that `message` ends by suggesting a command with
-             *     which to continue the run: the same text without that command.
+             * @description The explanation of the current state, without a suggested command. The full explanation is
+             *     in the field `message`, and may end with a command that the user can enter to continue the
+             *     run. This field is present only if `message` ends with such a command.
              */
             summary?: string | null;
         };
         /**
-         * @description The state of a step in a run of a workflow, or of one cell: the step's execution for one
-         *     combination of the values in its `matrix`.
+         * @description The state of a step in a run of a workflow, or of one cell of the step. A cell is the step's
+         *     execution for one combination of the values in its `matrix`. `pending`: earlier steps have
+         *     not ended. `queued`: the step waits for a node, or for other steps in its `concurrency`
+         *     group to end. `waiting`: the step waits for an answer, a condition or a time.
          * @enum {string}
          */
         StepRowState: "pending" | "queued" | "running" | "retrying" | "waiting" | "succeeded" | "failed" | "skipped" | "cancelled";
         /**
-         * @description The result of submitting job files. Several jobs of a project that are submitted together form a
-         *     release, which has a number and can be undone as a whole. A release can also name jobs to
-         *     remove, which it stops once its other jobs are up.
+         * @description The response to a submission of job files. Several jobs of a project that are submitted together
+         *     form a release. A release has a number, and can be undone as a whole. A submission can also name
+         *     jobs to remove. The release stops the jobs to remove once the submitted jobs are up. Sometimes
+         *     no release is possible, for example because the combined size of the jobs is too large. The
+         *     server then submits the jobs one by one.
          */
         SubmitReply: {
             /** @description The jobs, one per document of the job file, in order. */
             jobs: components["schemas"]["SubmittedJob"][];
             /**
-             * @description The jobs, as `PROJECT/JOB`, that an earlier release of the submitted jobs should have
-             *     removed. They are still running, because that release ended before it had stopped them.
+             * @description The jobs that still run although an earlier release was meant to remove them. That release
+             *     ended before it could stop these jobs. An earlier release is considered only if it included
+             *     a job that the current request names. Each entry is `PROJECT/JOB`.
              */
             left_undone?: string[];
             /**
-             * @description The release that the submission has created in each project. No release is created for a
-             *     single job, if there is nothing left to do, or if the server submitted the jobs one by one.
+             * @description The release that the submission has created in each project. No release is created in three
+             *     cases: the submission has only one job, there is nothing left to do, or the server submitted
+             *     the jobs one by one.
              */
             releases?: components["schemas"]["SubmittedRelease"][];
             /**
-             * @description The jobs that the request asked to remove, and that were stopped immediately. This happens
-             *     if the server submitted the other jobs one by one instead of as a release.
+             * @description The jobs that the server has stopped immediately, because the request asked to remove them.
+             *     Normally, a release stops such jobs later. The server stops them immediately only if the
+             *     submitted jobs did not form a release.
              */
             stopped?: string[];
         };
-        /** @description A submitted job. */
+        /** @description The result for one job, in the response to a submission of job files. */
         SubmittedJob: {
             /** @description Whether the submission created this version. */
             changed: boolean;
             /**
-             * @description The image names that resolve to a different image in this version than before, each reported
-             *     as a changed field.
+             * @description The image names that now refer to a different image than before, for example because a tag
+             *     points to a newer image. Each entry has the old and the new value.
              */
             image_changes?: components["schemas"]["FieldChange"][];
             /** @description The job's name in its project. */
             job: string;
             /**
-             * @description The job's named volumes that the cluster has no record of, and that start empty unless their
-             *     node has them already.
+             * @description The job's named volumes that are new to the cluster. Such a volume starts empty, unless the
+             *     node already has a volume with the same name.
              */
             new_volumes?: string[];
             /** @description The owning project. */
@@ -8840,8 +9772,9 @@ export interface components {
             warnings: string[];
         };
         /**
-         * @description The release that tracks the submitted jobs. A release is a numbered record of jobs that were
-         *     submitted together, by which they can be followed and undone as one unit.
+         * @description The part of a job submission's response that identifies the release. A release is a numbered
+         *     record of jobs that were submitted together. With the release's number, you can follow and undo
+         *     the jobs as one unit.
          */
         SubmittedRelease: {
             /**
@@ -8858,8 +9791,10 @@ export interface components {
             project: string;
         };
         /**
-         * @description A subscription of a topic (a message queue). It gets each message at least once, and its
-         *     consumers share the work. A message that can't be processed is set aside as a dead letter.
+         * @description A response that describes a subscription of a topic. A topic is a message queue. A subscription
+         *     is a named reader of the topic, and gets each message at least once. Consumers are the clients
+         *     that share the work of processing the subscription's messages. A message that can't be processed
+         *     is set aside as a dead letter.
          */
         SubscriptionRow: {
             /** @description The time that a consumer has to acknowledge a delivery. */
@@ -8871,7 +9806,7 @@ export interface components {
             acked: number;
             /**
              * Format: int64
-             * @description The number of messages that are not acknowledged yet, without dead letters.
+             * @description The number of messages that are not acknowledged yet. Dead letters are not counted.
              */
             backlog: number;
             /**
@@ -8881,37 +9816,45 @@ export interface components {
             dead: number;
             /**
              * Format: int64
-             * @description The number of messages in the backlog that can't be delivered until their delay has passed.
+             * @description The number of unacknowledged messages whose delivery is postponed, because a publisher or a
+             *     consumer has asked for a delay.
              */
             delayed: number;
             /**
-             * @description The patterns of the subjects whose messages the subscription gets; empty if it gets all
-             *     messages.
+             * @description Each message is published to an address, called its subject, as in NATS. The subscription
+             *     gets the messages whose subject matches one of these patterns, for example `orders.>`. Empty
+             *     if the subscription gets all messages.
              */
             filters: string[];
             /**
              * Format: int64
-             * @description The number of messages in the backlog that were delivered to a consumer, and await its
-             *     acknowledgement.
+             * @description The number of messages that were delivered to a consumer, but are not acknowledged yet.
              */
             in_flight: number;
             /**
              * Format: int32
-             * @description Deliveries before a message becomes a dead letter; none: unlimited.
+             * @description How many times a message is delivered before it is set aside as a dead letter; null if there
+             *     is no limit.
              */
             max_deliver?: number | null;
             /** @description The subscription's name in its project. */
             name: string;
             /**
              * Format: int64
-             * @description The seconds for which the oldest unacknowledged message has been due for delivery; 0 if no
-             *     message is due.
+             * @description The age in seconds of the oldest message that is ready for delivery, or was delivered and is
+             *     not acknowledged yet; 0 if there is no such message. The age counts from when the message
+             *     was published, or from the end of the delay that its publisher asked for. Messages that are
+             *     currently delayed and dead letters do not count.
              */
             oldest_seconds: number;
-            /** @description The project that consumes. */
+            /** @description The project that owns the subscription and consumes its messages. */
             project: string;
         };
-        /** @description Settings of a subscription. Absent ones stay as they are. */
+        /**
+         * @description A request to create a subscription of a topic or change its settings. A topic is a message
+         *     queue. Consumers get the topic's messages through a subscription. An absent setting stays as it
+         *     is.
+         */
         SubscriptionSettings: {
             /**
              * @description The time that a consumer has to acknowledge a delivery [default: 30s].
@@ -8919,34 +9862,37 @@ export interface components {
              */
             ack_wait: string | null;
             /**
-             * @description The patterns of the subjects whose messages the subscription gets [default: all].
+             * @description Each message is published to an address, called its subject, as in NATS. The subscription
+             *     gets the messages whose subject matches one of these patterns, for example `orders.>`
+             *     [default: all].
              * @default null
              */
             filters: string[] | null;
             /**
              * Format: int32
-             * @description Deliveries before a message becomes a dead letter [default: 5].
+             * @description How many times a message is delivered without success before it is set aside as a dead
+             *     letter [default: 5].
              * @default null
              */
             max_deliver: number | null;
             /**
-             * @description The position at which the subscription starts: `first`, `new` or a sequence number
-             *     [default: first].
+             * @description The message of the topic at which the subscription starts: `first` for the oldest, `new` for
+             *     the next one that is published, or a sequence number [default: first].
              * @default null
              */
             start: string | null;
         };
         /**
-         * @description A request to suspend a source (a Git repository from which orch deploys), so that it applies no
-         *     commits and does not undo manual changes.
+         * @description A request to suspend a source. A source is a Git repository whose job files orch applies to a
+         *     project (GitOps). A suspended source applies no commits, and does not undo manual changes.
          */
         SuspendSource: {
-            /** @description The suspension's duration [default: until it is resumed]. */
+            /** @description The suspension's duration [default: until the source is resumed]. */
             for?: string | null;
         };
         /**
-         * @description A sync: one attempt to apply a commit of a source, which is a Git repository from which orch
-         *     deploys.
+         * @description One sync of a source, in a response. A source is a Git repository whose job files orch applies
+         *     to a project (GitOps). A sync is one attempt to apply a commit.
          */
         SyncRow: {
             /** @description The time of the last change of the sync's state. */
@@ -8960,10 +9906,13 @@ export interface components {
             cause: string;
             /**
              * Format: int32
-             * @description The number of planned changes.
+             * @description The number of changes that the sync has planned to make in the cluster.
              */
             changed: number;
-            /** @description The first planned changes, for example `update job web`. */
+            /**
+             * @description The first few of the changes that the sync has planned to make in the cluster, for example
+             *     `update job web`.
+             */
             changes: string[];
             /** @description The commit. */
             commit: components["schemas"]["CommitRow"];
@@ -8975,43 +9924,48 @@ export interface components {
             /** @description The reasons why the sync has failed. */
             problems: components["schemas"]["SourceProblem"][];
             /**
-             * @description The sync's state. `blocked` means that the commit is applied, but removing what has left the
-             *     repository needs a confirmation.
+             * @description The sync's state. `blocked` means that the commit is applied, but a confirmation is needed
+             *     to remove objects that the repository no longer defines.
              */
             state: components["schemas"]["SyncRowState"];
             /** @description Warnings about the commit's files. */
             warnings: string[];
         };
         /**
-         * @description The state of a sync, which is one attempt to apply a commit of a Git repository. `blocked`
-         *     means that the commit is applied, but removing what has left the repository needs a
-         *     confirmation.
+         * @description The state of a sync, in a response. A sync is one attempt to deploy a commit of a Git
+         *     repository. `blocked` means that the commit is applied, but a confirmation is needed to
+         *     remove objects that the repository no longer defines.
          * @enum {string}
          */
         SyncRowState: "running" | "applied" | "blocked" | "failed" | "superseded";
         /**
-         * @description A request for a sync: that a source (a Git repository from which orch deploys) applies a commit
-         *     now.
+         * @description A request to sync a source now. A source is a Git repository whose job files orch applies to a
+         *     project (GitOps). Applying a commit is called a sync.
          */
         SyncSource: {
             /**
              * @description Whether to apply the commit even if jobs then get new, empty volumes in place of volumes
-             *     with data, as after renaming a directory. Only a source with the setting `separate` needs
-             *     this confirmation.
+             *     with data, as after renaming a directory. This confirmation is needed only if the source
+             *     treats each directory with a Compose file as a separate application (the setting
+             *     `separate`).
              */
             accept_empty?: boolean;
             /**
-             * @description A commit ID, or its first characters. If given, the commit is applied only if its ID begins
-             *     with this text.
+             * @description The expected commit, as a full or abbreviated ID. If given, the sync applies a commit only
+             *     if the commit's ID begins with this text.
              */
             commit?: string | null;
             /**
-             * @description Whether to stop the jobs and remove the other objects that are no longer in the repository,
-             *     regardless of how many they are.
+             * @description Whether to clean up objects that the repository no longer defines. Jobs are stopped, and
+             *     other objects are removed. Removing over a third of the source's jobs or objects needs a
+             *     confirmation. Setting this field gives that confirmation too.
              */
             prune?: boolean;
         };
-        /** @description The new CPU and memory of one task. A value that is absent is not changed. */
+        /**
+         * @description The new CPU and memory of one task, in a request to resize a job. A value that is absent is not
+         *     changed.
+         */
         TaskResize: {
             /**
              * Format: int64
@@ -9036,7 +9990,10 @@ export interface components {
             /** @description The task's name. */
             task: string;
         };
-        /** @description One task of an allocation. */
+        /**
+         * @description The status of one task of an allocation. A task is a container or a process. An allocation is
+         *     one placement of a job's replica on a node.
+         */
         TaskRow: {
             /** @description The container ID, or `pid:N` for a process. */
             container_id?: string | null;
@@ -9054,7 +10011,7 @@ export interface components {
             output_tail: string;
             /**
              * Format: int32
-             * @description The number of the task's restarts since it was placed.
+             * @description How often the task was restarted in this allocation.
              */
             restarts: number;
             started_at?: components["schemas"]["Time"] | null;
@@ -9064,13 +10021,17 @@ export interface components {
             task: string;
         };
         /**
-         * @description The state of one task of an allocation. `pending`: nothing was done yet. `pulling`: its
-         *     image is being pulled. `starting`, `running`: it is being started, or runs. `waiting`: it
-         *     waits before the next attempt to start. `ended`: it has ended permanently.
+         * @description The state of one task of an allocation. `pending`: nothing was done yet to start the task.
+         *     `pulling`: the task's image is being pulled. `starting`: the task is being started.
+         *     `running`: the task runs. `waiting`: the task waits before the next attempt to start.
+         *     `ended`: the task has ended permanently.
          * @enum {string}
          */
         TaskRowState: "pending" | "pulling" | "starting" | "running" | "waiting" | "ended";
-        /** @description A terminal's size in characters. */
+        /**
+         * @description The size of the terminal of an exec connection, in characters. An exec connection runs a command
+         *     inside a running task.
+         */
         TerminalSize: {
             /**
              * Format: int32
@@ -9089,21 +10050,21 @@ export interface components {
          */
         Time: string;
         /**
-         * @description Cluster time, with warnings about it and about the hosts' clocks. Cluster time is the common
-         *     clock that the leader keeps, and hands over to the next leader.
+         * @description A response with the current cluster time, and with warnings about clocks. Cluster time is the
+         *     common clock that the leader keeps, and hands over to the next leader.
          */
         TimeStatus: {
             /** @description The time by which schedules, deadlines and tokens are measured. */
             cluster_time: components["schemas"]["Time"];
             /**
-             * @description Warnings about clocks that differ from cluster time, and about a certificate authority (CA)
-             *     whose certificate is not valid at the time that the clock shows.
+             * @description Warnings about clocks that differ from cluster time. There is also a warning if a clock
+             *     shows a time at which the cluster's CA certificate is not valid.
              */
             warnings: components["schemas"]["TimeWarning"][];
         };
         /**
-         * @description A warning about a problem that a wrong clock causes, or that the cluster does not have the
-         *     number of servers that the server flag `--expect` names.
+         * @description A warning in the cluster's status. Either a wrong clock causes a problem, or the number of
+         *     servers differs from the expected number, which the server flag `--expect` sets.
          */
         TimeWarning: {
             /** @description The remedy. */
@@ -9116,7 +10077,10 @@ export interface components {
              */
             subject: string;
         };
-        /** @description A role that a token has because a role binding gives the role to the token. */
+        /**
+         * @description A role that an API token has through a role binding. A role binding gives a role to a user,
+         *     group, token or job.
+         */
         TokenBinding: {
             /**
              * @description The only project in which the binding gives the role. Absent if it gives the role in the
@@ -9126,19 +10090,23 @@ export interface components {
             /** @description The role. */
             role: string;
         };
-        /** @description A new API token. */
+        /** @description The response to a request to create an API token. It has the new token and its secret. */
         TokenCreated: {
             /**
              * @description The token's secret, to send in the header `Authorization: Bearer`. It is returned only this
-             *     once. Absent for the token named `everybody`, which applies to requests without a secret.
+             *     once. The special token `everybody` has no secret, because it applies to requests that carry
+             *     no token.
              */
             secret?: string | null;
-            /** @description The token. */
+            /** @description The new token's name, role and other properties. */
             token: components["schemas"]["TokenRow"];
         };
         /** @description A request to create an API token. */
         TokenRequest: {
-            /** @description Permissions beside those of the role, for example `exec:job`. */
+            /**
+             * @description The permissions that the token gets in addition to those of its role, for example
+             *     `exec:job`.
+             */
             allow?: string[];
             /**
              * @description The token's name. The special name `everybody` creates the token whose permissions apply to
@@ -9152,13 +10120,13 @@ export interface components {
             /** @description How long the token is valid, for example `90d`; absent: it never expires. */
             ttl?: string | null;
         };
-        /** @description An API token in a list, without its secret. */
+        /** @description An API token, as the list of tokens returns it. The token's secret is not included. */
         TokenRow: {
-            /** @description Permissions beside those of the role, for example `exec:job`. */
+            /** @description The permissions that the token has in addition to those of its role, for example `exec:job`. */
             allow?: string[];
             /**
-             * @description The further roles that the token has through role bindings. A binding gives a role to a
-             *     user, group, token or job.
+             * @description The roles that the token gets from role bindings, in addition to its own role. A binding
+             *     gives a role to a user, group, token or job.
              */
             bindings?: components["schemas"]["TokenBinding"][];
             /** @description The time when the token was created. */
@@ -9169,30 +10137,33 @@ export interface components {
             expired: boolean;
             expires_at?: components["schemas"]["Time"] | null;
             /**
-             * @description The projects that list this token's name as a member. Each key is a project, and its value
-             *     is the role that the token has in that project.
+             * @description The token's roles in projects. Each key is a project whose list of members has this token's
+             *     name. The value is the token's role in that project.
              */
             member_of?: {
                 [key: string]: string;
             };
             /**
-             * @description The token's name. The name `everybody` is special: if such a token exists, requests without
-             *     any token get its permissions.
+             * @description The token's name. The name `everybody` is special: if a token of that name exists, its
+             *     permissions apply to all requests that carry no token.
              */
             name: string;
             /** @description The only project where the token is valid; absent: the whole cluster. */
             project?: string | null;
             /**
              * @description The token's role: `viewer`, `operator`, `developer` or `admin`. Absent if the token was
-             *     created without a role, only with the single permissions in `allow`.
+             *     created without a role, and was given only individual permissions such as `exec:job`.
              */
             role?: string | null;
-            /** @description If the token was issued when a user logged in, that user, for example `user:sso/ann`. */
+            /**
+             * @description The user whose login created this token, for example `user:sso/ann`. Absent if the token
+             *     does not come from a login.
+             */
             user?: string | null;
         };
         /**
-         * @description The size that a topic (a message queue) can currently reach, if another limit, such as a quota,
-         *     is lower than its configured size.
+         * @description The effective size limit of a topic, in a response. A topic is a message queue. This limit
+         *     applies if another limit, such as a quota, is lower than the topic's configured size.
          */
         TopicBound: {
             /**
@@ -9200,10 +10171,16 @@ export interface components {
              * @description The size in bytes that the topic's stored messages can reach.
              */
             bytes: number;
-            /** @description The limit that sets this maximum, in words. */
+            /**
+             * @description Which other limit restricts the topic, in words: `the project's quota` or
+             *     `the project's part of the cluster's limit`.
+             */
             set_by: string;
         };
-        /** @description The rights of another project on a topic (a message queue), to be granted or revoked. */
+        /**
+         * @description A request to grant or revoke the rights of another project on a topic. A topic is a message
+         *     queue.
+         */
         TopicGrant: {
             /** @description The rights: `publish`, `subscribe` or both. */
             can: string[];
@@ -9211,18 +10188,21 @@ export interface components {
             project: string;
         };
         /**
-         * @description A topic: a message queue that belongs to one project, which can grant other projects access.
-         *     Such another project sees only its own grant and subscriptions here.
+         * @description A response that describes a topic. A topic is a message queue. A topic belongs to one project,
+         *     which can grant access to other projects. Each of those other projects sees only its own rights
+         *     and subscriptions in this response. A subscription is a named reader of the topic, through which
+         *     consumers get and acknowledge messages.
          */
         TopicRow: {
             /**
              * Format: int64
-             * @description The size of the stored messages in bytes, as counted against the topic's limit `size`.
+             * @description The size of the stored messages in bytes, as counted against the topic's size limit.
              */
             bytes: number;
             /**
              * Format: int64
-             * @description Messages that expired or were dropped before a subscription had acknowledged them.
+             * @description The number of messages that expired or were dropped before a subscription had acknowledged
+             *     them.
              */
             dropped: number;
             /**
@@ -9234,11 +10214,14 @@ export interface components {
             };
             /** @description The age at which messages expire; none: never. */
             keep?: string | null;
-            /** @description The time, publisher and reason of the last refusal. */
+            /**
+             * @description A description of the last refused attempt to publish a message: its time, publisher and
+             *     reason.
+             */
             last_refusal?: string | null;
             /**
              * Format: int64
-             * @description The last sequence number that was assigned.
+             * @description The sequence number that the topic gave to its most recently stored message.
              */
             last_seq: number;
             limit?: components["schemas"]["TopicBound"] | null;
@@ -9259,9 +10242,10 @@ export interface components {
              */
             refused?: number;
             /**
-             * @description When messages are removed. `limits`: only by age and size. `work-queue`: also once all
-             *     subscriptions have acknowledged them. `interest`: like `work-queue`, and messages that match
-             *     no subscription are not stored.
+             * @description When messages are removed. `limits`: a message is removed only because of the topic's age or
+             *     size limit. `work-queue`: a message is also removed once all subscriptions have acknowledged
+             *     it. `interest`: like `work-queue`, but a message is not even stored if it matches no
+             *     subscription.
              */
             retention: string;
             /**
@@ -9271,13 +10255,13 @@ export interface components {
             size: number;
             /**
              * Format: int64
-             * @description The number of messages that were not stored because they matched no subscription; only with
-             *     the retention policy `interest`.
+             * @description The number of messages that were not stored because they matched no subscription; only for a
+             *     topic that is set to discard such messages (the retention policy `interest`).
              */
             skipped?: number;
             /**
-             * @description The patterns of the subjects (message addresses, as in NATS) whose messages the topic
-             *     stores.
+             * @description Each message is published to an address, called its subject, as in NATS. The topic stores
+             *     the messages whose subject matches one of these patterns, for example `orders.>`.
              */
             subjects: string[];
             /** @description The subscriptions, ordered by project and name. */
@@ -9285,7 +10269,11 @@ export interface components {
             /** @description Warnings about what needs attention. */
             warnings: string[];
         };
-        /** @description Settings of a topic. Absent ones have their default, or with `PATCH` stay as they are. */
+        /**
+         * @description A request to create a topic or change its settings. A topic is a message queue. An omitted
+         *     setting gets its default, except in a `PATCH` request, where an omitted setting keeps its
+         *     current value.
+         */
         TopicSettings: {
             /**
              * @description How long messages are kept: a duration, or `forever` [default: 7d].
@@ -9298,9 +10286,10 @@ export interface components {
              */
             on_full: string | null;
             /**
-             * @description When messages are removed. `limits`: only by age and size. `work-queue`: also once all
-             *     subscriptions have acknowledged them. `interest`: like `work-queue`, and messages that match
-             *     no subscription are not stored [default: limits].
+             * @description When messages are removed. `limits`: a message is removed only because of the topic's age or
+             *     size limit. `work-queue`: a message is also removed once all subscriptions have acknowledged
+             *     it. `interest`: like `work-queue`, but a message is not even stored if it matches no
+             *     subscription [default: limits].
              * @default null
              */
             retention: string | null;
@@ -9310,7 +10299,10 @@ export interface components {
              */
             size: string | null;
         };
-        /** @description A text message from a WebSocket's client, with exactly one operation. */
+        /**
+         * @description A request that a client sends as a text message over the WebSocket of a topic. A topic is a
+         *     message queue. The request has exactly one of the fields `publish`, `pull` and `settle`.
+         */
         TopicSocketRequest: {
             /**
              * Format: int64
@@ -9325,34 +10317,34 @@ export interface components {
             /** @default null */
             settle: components["schemas"]["SettleRequest"] | null;
         };
-        /** @description The result of a leadership transfer. */
+        /** @description The response to a request to make another server the cluster's Raft leader. */
         TransferReply: {
             /** @description The new leader. */
             leader: string;
         };
-        /** @description A request to transfer leadership to another server. */
+        /** @description A request to make another server the cluster's Raft leader. */
         TransferRequest: {
             /** @description The new leader [default: the most up-to-date server]. */
             to?: string | null;
         };
         /**
-         * @description The WireGuard tunnels of the nodes. They carry the traffic of cluster networks, which are
-         *     overlay networks across nodes.
+         * @description The response that lists the WireGuard tunnels of the nodes. The tunnels carry the traffic of
+         *     cluster networks. A cluster network is an overlay network across nodes.
          */
         TunnelList: {
-            /** @description All nodes, by name. */
+            /** @description The tunnel of each node, ordered by the node's name. */
             items: components["schemas"]["TunnelRow"][];
             /** @description The address range of all cluster networks. */
             range: string;
         };
         /**
-         * @description The WireGuard tunnel and the IP addresses with which one node takes part in cluster networks,
-         *     which are overlay networks across nodes.
+         * @description The WireGuard tunnel and the IP addresses that one node uses for cluster networks. A cluster
+         *     network is an overlay network across nodes.
          */
         TunnelRow: {
             /**
-             * @description The number of IP addresses that are in use by those allocations on the node that have not
-             *     ended.
+             * @description The number of IP addresses that the node's allocations currently use. Ended allocations are
+             *     not counted.
              */
             addresses: number;
             /**
@@ -9378,25 +10370,31 @@ export interface components {
              */
             port?: number | null;
             /**
-             * @description The reason why no further allocations on the node can join a cluster network, or why the
-             *     node can't be reached.
+             * @description A description of the node's problem with cluster networks. The text says why no further
+             *     allocations on the node can join such a network, or why the node can't be reached.
              */
             problem?: string | null;
             /** @description The public key of the node's tunnel, in Base64. */
             public_key?: string | null;
         };
-        /** @description A node whose volumes are missing from a list. */
+        /** @description A node that did not answer when volumes were listed. Its volumes are missing from the response. */
         UnansweredNode: {
-            /** @description Whether jobs are known to have volumes on this node that the list would have included. */
+            /**
+             * @description Whether this node is known to hold volumes that belong to jobs and match the request's
+             *     filters.
+             */
             has_data: boolean;
             /** @description The node. */
             node: string;
             /** @description The reason why the node did not answer. */
             reason: string;
         };
-        /** @description What undoing a release (a submission of several jobs) has changed, or would change in a dry run. */
+        /**
+         * @description The response to a request to undo a release. A release is a submission of several jobs as one
+         *     unit. The response lists what the undo has changed, or would change in a dry run.
+         */
         UndoReply: {
-            /** @description A reminder for display that an undo does not restore data or secrets. */
+            /** @description A text to show to the user, as a reminder that an undo does not restore data or secrets. */
             note: string;
             /** @description The owning project. */
             project: string;
@@ -9408,8 +10406,8 @@ export interface components {
             /** @description The jobs that return to an earlier version. */
             returns: components["schemas"]["UndoReturn"][];
             /**
-             * @description The jobs that the undone release had added. They are stopped once the jobs that return to an
-             *     earlier version are up.
+             * @description The jobs that the undo stops, because the undone release had added them. These jobs are
+             *     stopped last, after the other jobs have returned to their earlier versions and are up.
              */
             stops: string[];
             /** @description The jobs that have their earlier definition already. */
@@ -9423,8 +10421,9 @@ export interface components {
             warnings: string[];
         };
         /**
-         * @description A request to undo a release (a submission of several jobs): the jobs that it changed or stopped
-         *     return to their earlier definitions, and the jobs that it added are stopped.
+         * @description A request to undo a release. A release is a submission of several jobs as one unit. The jobs
+         *     that the release changed or stopped return to their earlier definitions. The jobs that it added
+         *     are stopped.
          */
         UndoRequest: {
             /**
@@ -9433,14 +10432,14 @@ export interface components {
              */
             dry_run: boolean;
             /**
-             * @description The names of the release's jobs that stay as they are.
+             * @description The names of the jobs to leave out of the undo. These jobs stay unchanged.
              * @default []
              */
             except: string[];
         };
         /**
-         * @description A job that returns to an earlier version because a release (a submission of several jobs) is
-         *     undone.
+         * @description A job that returns to an earlier version, in the response to a request to undo a release. A
+         *     release is a submission of several jobs as one unit.
          */
         UndoReturn: {
             /** @description The job's name in the release's project. */
@@ -9454,17 +10453,23 @@ export interface components {
             type: string;
             /**
              * Format: int64
-             * @description The new version of the job, which has the same definition as the earlier version `to`.
-             *     Absent in a dry run, and if the return is postponed because the job keeps its load balancer
-             *     routes until another job can take them over.
+             * @description The new version of the job that the undo creates, as a copy of the earlier definition.
+             *     Absent in a dry run. Also absent if the undo of this job is postponed until another job can
+             *     take over this job's load balancer routes.
              */
             version?: number | null;
         };
-        /** @description Why replicas of a job are not placed. */
+        /**
+         * @description The explanation of why no node was found for some replicas of a job. It is part of a job's
+         *     status or plan.
+         */
         Unplaced: {
             /** @description The explanation in one sentence. */
             message: string;
-            /** @description Whether a replica would fit on no node even if all were empty. */
+            /**
+             * @description Whether a replica can never be placed on the current nodes, even if nothing else ran on
+             *     those nodes.
+             */
             never_fits: boolean;
             /**
              * Format: int32
@@ -9472,8 +10477,8 @@ export interface components {
              */
             nodes: number;
             /**
-             * @description The reasons why nodes can't take a replica, each with the number of nodes to which it
-             *     applies. The most frequent reason comes first.
+             * @description The reasons why nodes can't take a replica. Each entry has one reason, and the number of
+             *     nodes with that reason. The most frequent reason comes first.
              */
             refusals: components["schemas"]["Refusal"][];
             /**
@@ -9481,10 +10486,16 @@ export interface components {
              * @description Number of unplaced replicas.
              */
             replicas: number;
-            /** @description A shorter form of the explanation in `message`, without the reasons of the individual nodes. */
+            /**
+             * @description A short explanation of why the replicas are not placed. The explanation leaves out the
+             *     reasons of individual nodes.
+             */
             summary?: string | null;
         };
-        /** @description Usage over time: one value per interval, oldest first; absent where nothing was measured. */
+        /**
+         * @description The CPU and memory usage of a node or replica over time, in a response. Each list has one value
+         *     per interval, oldest first. A value is null if nothing was measured in its interval.
+         */
         UsageHistory: {
             /** @description The average CPU usage in each interval, in cores. */
             cpu: (number | null)[];
@@ -9496,7 +10507,7 @@ export interface components {
             /** @description Peak memory in bytes. */
             memory: (number | null)[];
         };
-        /** @description Resource usage, as last measured by agents. */
+        /** @description A response with the resource usage of nodes and allocations, as measured by agents. */
         UsageReply: {
             /** @description Allocations, highest CPU usage first. */
             allocations: components["schemas"]["AllocationUse"][];
@@ -9512,14 +10523,15 @@ export interface components {
             nodes: components["schemas"]["NodeUse"][];
         };
         /**
-         * @description A request to choose which copy of a volume its jobs use. A copy is the volume's data on one
-         *     node; there can be several, for example after a move or a restore. The jobs then run on the node
-         *     of the chosen copy.
+         * @description A request to choose the copy of a volume that jobs use. A copy is the volume's data on one node.
+         *     There can be several copies, for example after the volume was moved or restored. The jobs then
+         *     run on the node of the chosen copy.
          */
         UseVolume: {
             /**
-             * @description Whether the jobs may start on the chosen node even though they leave data behind on another
-             *     node: in anonymous volumes, host directories, or volumes with a volume driver.
+             * @description Whether the jobs may start on the chosen node even if some of their other data stays behind
+             *     on another node. This concerns data in anonymous (unnamed) volumes, in host directories, and
+             *     in volumes with a volume driver.
              */
             allow_empty?: boolean;
             /** @description Whether to only check the request and return what it would do, without changing anything. */
@@ -9528,12 +10540,13 @@ export interface components {
             /** @description The node that has the copy to use. */
             node: string;
             /**
-             * @description Whether the request is about the volume for tasks that run as host processes. Needed only if
-             *     the node also has a container volume of the same name.
+             * @description A node can have two volumes of the same name: one for containers, and one for tasks that run
+             *     as host processes. True selects the one for host processes. Needed only if the node has
+             *     both.
              */
             process?: boolean;
         };
-        /** @description The last measured resource usage. */
+        /** @description The last measured CPU and memory usage of replicas or hosts, as the web console shows it. */
         Used: {
             /**
              * Format: double
@@ -9546,11 +10559,15 @@ export interface components {
              */
             memory: number;
         };
-        /** @description The deployment that brings the new value of a secret or variable to one job. */
+        /**
+         * @description A part of the response to a change of a secret or variable. It describes the deployment that
+         *     brings the new value to one job.
+         */
         ValueDeployment: {
             /**
-             * @description Whether the version can't start until a job that it depends on is fixed. The running
-             *     replicas are not restarted meanwhile.
+             * @description Whether the deployment is blocked by another job that this job depends on. The new version
+             *     can't start until that other job is fixed. Meanwhile, this job's running replicas are not
+             *     restarted.
              */
             blocked?: boolean;
             /** @description The job's name. */
@@ -9558,8 +10575,8 @@ export interface components {
             /** @description The job's project. */
             project: string;
             /**
-             * @description Whether this request started the deployment. If false, an earlier change of a secret or
-             *     variable started it, and that deployment is still in progress or has failed.
+             * @description Whether this request started the deployment. If false, the deployment was started by an
+             *     earlier change of a secret or variable, and is still in progress or has failed.
              */
             restarted: boolean;
             /**
@@ -9568,7 +10585,10 @@ export interface components {
              */
             version: number;
         };
-        /** @description The deployments that bring the new value of a secret or variable to the jobs that use it. */
+        /**
+         * @description A part of the response to a change of a secret or variable. Deployments bring the new value to
+         *     the jobs that use the secret or variable. This part lists those deployments.
+         */
         ValueDeployments: {
             /**
              * Format: int64
@@ -9578,15 +10598,18 @@ export interface components {
             /** @description One deployment for each affected job that the caller may read. */
             jobs: components["schemas"]["ValueDeployment"][];
         };
-        /** @description A variable in a list, without its value. */
+        /**
+         * @description A variable without its value, in a response that lists variables. A variable is a configuration
+         *     value that the cluster stores under a path.
+         */
         VariableRow: {
             /** @description The job, if the variable belongs to one. */
             job?: string | null;
             /** @description Whether the variable's value is JSON. */
             json?: boolean;
             /**
-             * @description Whether the variable is locked, so that the projects or jobs that inherit it can't override
-             *     it.
+             * @description Whether the variable is locked. Projects inherit the cluster's variables, and jobs inherit
+             *     their project's variables. They can't override a locked variable.
              */
             locked?: boolean;
             /** @description The time when the variable was last written. */
@@ -9599,11 +10622,11 @@ export interface components {
             modified_index: number;
             /** @description The variable's path within its project or job. */
             path: string;
-            /** @description The owning project; empty for the cluster. */
+            /** @description The variable's project; empty if the variable belongs to the whole cluster. */
             project: string;
             /**
              * Format: int64
-             * @description The number of the variable's revision.
+             * @description The number of the variable's current revision. Each write makes a numbered revision.
              */
             revision?: number;
             /**
@@ -9612,7 +10635,10 @@ export interface components {
              */
             size: number;
         };
-        /** @description The result of writing a variable. */
+        /**
+         * @description The response to a request to write a variable. A variable is a configuration value that the
+         *     cluster stores under a path.
+         */
         VariableWritten: {
             /** @description The deployments that bring the value to jobs; absent if there are none. */
             deployments?: components["schemas"]["ValueDeployments"];
@@ -9623,12 +10649,12 @@ export interface components {
              */
             index: number;
             /**
-             * @description A warning if the variable is managed from a Git repository (a source), whose next sync will
-             *     undo this write.
+             * @description A warning if orch deploys the variable from a Git repository, and will therefore undo this
+             *     write.
              */
             warning?: string | null;
         };
-        /** @description The deployment of a version. */
+        /** @description The deployment that rolled out one version of a job, in the job's history of versions. */
         VersionDeployment: {
             /** @description The deployment's ID, for example `d17`. */
             id: string;
@@ -9638,54 +10664,57 @@ export interface components {
             status: components["schemas"]["DeploymentState"];
         };
         /**
-         * @description The name of a live view.
+         * @description The name of a live view. A live view is the data of one page of the web console. The server
+         *     keeps that data up to date over a WebSocket.
          * @enum {string}
          */
         ViewName: "overview" | "jobs" | "job" | "nodes" | "node" | "map" | "imports" | "runs" | "run" | "projects" | "project";
         /**
-         * @description The result, or the dry run, of choosing which copy of a volume its jobs use. A copy is the
-         *     volume's data on one node.
+         * @description The response to a request to choose the copy of a volume that jobs use. A copy is the volume's
+         *     data on one node. In a dry run, the response says what would happen.
          */
         VolumeChoice: {
             /**
-             * @description The copies that the jobs use from now on: first that of the requested volume, then those of
-             *     the jobs' other volumes.
+             * @description The copies that the jobs use from now on: first the copy of the requested volume, then the
+             *     copies of the jobs' other volumes.
              */
             chosen: components["schemas"]["ComparedCopy"][];
             /** @description The jobs that start or restart on the chosen copies now. */
             jobs: string[];
             /** @description Whether a copy that was not chosen has, or may have, newer writes than the chosen copy. */
             leaves_newer_writes: boolean;
-            /**
-             * @description The copies of the same volumes that were not chosen. They stay on their nodes until they are
-             *     removed.
-             */
+            /** @description The copies that were not chosen. Each stays on its node until someone removes the copy. */
             left: components["schemas"]["ComparedCopy"][];
             /** @description The node on which the jobs run from now on. */
             node: string;
-            /** @description Warnings about data that the jobs don't get, and about nodes that may still run them. */
+            /**
+             * @description Warnings about the choice. For example, the jobs don't get some data, or a lost node may
+             *     still be running the jobs.
+             */
             warnings: string[];
         };
         /**
-         * @description How a copy of a volume (the volume's data on one node) came to its node. It was `created`
-         *     empty, `moved` from another node, or restored from a `file` or a `backup`. `found`: the node
-         *     reported it, and nothing else is known. `returned`: it was lost, and a node has reported it
-         *     again.
+         * @description How a copy of a volume came to its node. A copy is the volume's data on one node. The copy
+         *     was `created` empty, `moved` from another node, or restored from a `file` or a `backup`.
+         *     `found`: the node reported the copy, and nothing else is known. `returned`: the copy was
+         *     lost, and a node has reported it again.
          * @enum {string}
          */
         VolumeCopyOrigin: "created" | "moved" | "file" | "backup" | "found" | "returned";
         /**
-         * @description The state of a copy of a volume, that is of the volume's data on one node. `new`: no task
-         *     has used it yet. `unreachable`: its node is not connected. `missing`: the node no longer has
-         *     it. `replaced`: the node has a different volume of the same name. `incomplete`: a move has
-         *     not copied all data to it. `outdated`: a move has left it behind. `discarded`: it is about
-         *     to be removed.
+         * @description The state of a copy of a volume. A copy is the volume's data on one node. `new`: no task has
+         *     used the copy yet. `unreachable`: the copy's node is not connected. `missing`: the node no
+         *     longer has the copy. `replaced`: the node has a different volume of the same name.
+         *     `incomplete`: a move to this node has not transferred all data. `outdated`: the volume has
+         *     moved to another node, and this copy was left behind. `discarded`: the copy is about to be
+         *     removed.
          * @enum {string}
          */
         VolumeCopyState: "new" | "present" | "unreachable" | "missing" | "replaced" | "node_removed" | "incomplete" | "outdated" | "discarded";
         /**
-         * @description A move of volumes to another node, in progress or ended. The data is copied in passes while the
-         *     jobs run. Then the jobs stop for a last pass, and switch to the new node.
+         * @description A response that describes a move of volumes to another node, in progress or ended. The data is
+         *     copied in passes while the jobs run. Then the jobs stop for a last pass, and switch to the new
+         *     node.
          */
         VolumeMoveRow: {
             /**
@@ -9697,13 +10726,19 @@ export interface components {
             cancellable: boolean;
             /**
              * Format: int64
-             * @description The progress of the current pass: how many bytes of the volumes it has compared between the
+             * @description The progress of the current pass: the number of bytes that have been compared between the
              *     old and the new node.
              */
             compared: number;
-            /** @description Whether the move has ended, and no longer waits for its jobs to be ready. */
+            /**
+             * @description Whether the move has ended. False as long as the move waits for the moved jobs to become
+             *     ready.
+             */
             ended: boolean;
-            /** @description The reason why the move has failed or was interrupted, or which job did not become ready. */
+            /**
+             * @description An error message. It says why the move has failed or was interrupted, or names a job that
+             *     did not become ready.
+             */
             error?: string | null;
             /** @description The old node. */
             from: string;
@@ -9723,7 +10758,8 @@ export interface components {
             pass: number;
             /**
              * Format: int64
-             * @description Milliseconds from the last stop of the move's jobs until they were ready again.
+             * @description How long the moved jobs were down, in milliseconds. The time runs from when the jobs were
+             *     last stopped until they were ready again.
              */
             pause_ms?: number | null;
             /** @description The move's project. */
@@ -9742,8 +10778,8 @@ export interface components {
             started_at: components["schemas"]["Time"];
             /**
              * @description The move's state. In `starting` and `done`, the jobs have switched to the new node. A move
-             *     that is `failed` or `cancelled` has not switched them, and one that is `undone` has returned
-             *     them to the old node.
+             *     that is `failed` or `cancelled` has not switched the jobs. In `undone`, the jobs have
+             *     returned to the old node.
              */
             status: components["schemas"]["VolumeMoveState"];
             /** @description The new node. */
@@ -9762,33 +10798,44 @@ export interface components {
          * @enum {string}
          */
         VolumeMoveState: "copying" | "stopping" | "verifying" | "starting" | "done" | "failed" | "cancelled" | "undone";
-        /** @description The volumes of some nodes. */
+        /** @description A response with one page of the list of volumes. Each page covers some of the nodes. */
         VolumePage: {
             /** @description The volumes. More pages can follow even if this list is empty. */
             items: components["schemas"]["VolumeRow"][];
             /** @description The `?cursor=` of the next page; absent on the last page. */
             next_cursor?: string | null;
-            /** @description The nodes of this page that did not answer. */
+            /** @description The nodes that were asked for their volumes for this page, but did not answer. */
             unanswered: components["schemas"]["UnansweredNode"][];
         };
-        /** @description What submitting a job file would do to the data of its jobs. */
+        /**
+         * @description The response to a dry run that checks a job file's effect on volumes. The dry run reports what
+         *     submitting the file would mean for the data in the jobs' volumes.
+         */
         VolumePlanReply: {
-            /** @description A warning for each volume whose data a job would no longer get. */
+            /**
+             * @description A warning for each volume whose data would no longer be available to its job after the
+             *     submission.
+             */
             warnings: string[];
         };
         /**
-         * @description The plan for recovering volumes whose data is missing, and the background operations that carry
-         *     it out.
+         * @description The response to a request to recover volumes whose data is missing. It has the plan for the
+         *     recovery, and the background operations that carry out the plan.
          */
         VolumeRecovery: {
             /**
-             * @description How to split the plan into requests. Each number says how many of the volumes with the
-             *     status `planned`, taken in their order, one request can start. If there are several numbers,
-             *     send each group of volumes as `shown`, with `only_shown` set, after the operations of the
-             *     previous request have ended.
+             * @description One request can recover only a limited number of volumes, so the plan is split into batches.
+             *     This list has the number of volumes in each batch. The volumes with the status `planned`
+             *     fill the batches in order. If there are several batches, send one request for each: list the
+             *     batch's volumes in the request's field `shown`, and set `only_shown`. Wait for the
+             *     operations of one request to end before sending the next.
              */
             batches: number[];
-            /** @description Whether the plan is known to recover all of the missing volumes. */
+            /**
+             * @description Whether the plan covers every missing volume. This does not mean that the recovery has
+             *     ended. False if a volume is left out, or if an unreadable backup repository may have further
+             *     volumes. Also false if the record of one of the plan's operations is not available.
+             */
             complete: boolean;
             /**
              * @description The operations that this request has started, and earlier operations that work on volumes of
@@ -9801,21 +10848,21 @@ export interface components {
             warnings: string[];
         };
         /**
-         * @description The result of resetting a volume. A reset lets jobs that wait for the volume's lost data start
-         *     without that data.
+         * @description The response to a request to reset a volume. If a volume's data is lost, the jobs that use the
+         *     volume wait. A reset lets those jobs start without the lost data.
          */
         VolumeReset: {
             /** @description The volume's name in the container engine, such as Docker. */
             name: string;
-            /** @description The nodes whose lost data of the volume the jobs no longer wait for. */
+            /** @description The nodes on which the volume's data was lost. The jobs no longer wait for that data. */
             nodes: string[];
             /**
-             * @description A warning if the volume's jobs may now get other existing data of the volume, instead of an
-             *     empty volume.
+             * @description A warning that the jobs may get other existing data of this volume, instead of an empty
+             *     volume.
              */
             warning?: string | null;
         };
-        /** @description The result of restoring a volume's data on a node. */
+        /** @description The response to a request to restore a volume's files on a node from an uploaded archive. */
         VolumeRestored: {
             /** @description The volume's name in the container engine, such as Docker. */
             name: string;
@@ -9825,12 +10872,21 @@ export interface components {
             project: string;
             /** @description Whether the node already had the volume, so that the restore replaced its contents. */
             replaced: boolean;
-            /** @description A warning if jobs will continue to use the volume of this name on another node. */
+            /**
+             * @description A warning that jobs will not use the restored data. Present if the jobs keep using a volume
+             *     of the same name that is on another node.
+             */
             warning?: string | null;
         };
-        /** @description A volume on one node. */
+        /**
+         * @description A volume on one node, in a response that lists volumes. An anonymous volume is a volume that has
+         *     no name in the job. For example, a `VOLUME` instruction in a container image creates one.
+         */
         VolumeRow: {
-            /** @description Whether a container mounts the volume, or a job that is not stopped needs it now. */
+            /**
+             * @description Whether the volume is in use. True if a container mounts the volume. Also true if a job
+             *     needs the volume now, unless that job is stopped.
+             */
             in_use: boolean;
             /** @description The volume's name in the container engine, such as Docker. */
             name: string;
@@ -9845,8 +10901,8 @@ export interface components {
             project: string;
             record?: components["schemas"]["CopyRecord"] | null;
             /**
-             * @description A warning if removing the volume would take data from a job that is not running now, but
-             *     would use the volume later.
+             * @description A warning that removing the volume would delete a job's data. That job is not running now,
+             *     but would use the volume later.
              */
             removal_warning?: string | null;
             /**
@@ -9861,18 +10917,23 @@ export interface components {
             size?: number | null;
             /** @description The path of an anonymous volume in the container. */
             target?: string | null;
-            /** @description The jobs that have the volume on this node, also stopped ones. */
+            /** @description The jobs that use the volume on this node, including stopped jobs. */
             used_by: string[];
-            /** @description Whether a scheduled job or workflow that is not stopped mounts the volume in its runs. */
+            /**
+             * @description Whether the runs of a scheduled job or of a workflow mount the volume. Stopped jobs and
+             *     stopped workflows do not count.
+             */
             used_by_runs?: boolean;
         };
         /**
-         * @description A kind of work on volumes. The API lists `restore`, `upload`, `removal` and `recovery`
-         *     together as volume operations; `move` and `backup` have lists of their own.
+         * @description A kind of background work on volumes. `restore`: restoring from a backup. `upload`:
+         *     restoring from an uploaded file. `removal`: deleting a volume. `recovery`: recovering
+         *     missing data. The API lists these four together as volume operations. `move`: moving volumes
+         *     to another node. `backup`: a run of a backup. The API lists moves and backups separately.
          * @enum {string}
          */
         VolumeWorkKind: "move" | "backup" | "restore" | "upload" | "removal" | "recovery";
-        /** @description A job with replicas that are not placed. */
+        /** @description A job whose replicas wait for a node, in the status of a project. */
         WaitingJob: {
             /** @description The job's name in the project. */
             job: string;
@@ -9889,39 +10950,46 @@ export interface components {
              *     that wait for a node.
              */
             replicas: number;
-            /** @description The time when the job's version was submitted. */
+            /** @description The time when the job's current version was submitted. */
             since: components["schemas"]["Time"];
         };
-        /** @description The caller's identity and permissions. */
+        /** @description The response that reports the identity and the permissions of the API's caller. */
         Whoami: {
             /**
-             * @description The role bindings that give the caller a role, each in words, for example
-             *     `deployer to group:sso/ops in project shop`.
+             * @description The role bindings that apply to the caller, each in words. A role binding gives a role to a
+             *     user, group, token or job. An example is `deployer to group:sso/ops in project shop`.
              */
             bindings?: string[];
             /**
-             * @description The project that is used when a command of the caller names no project. Present only if the
-             *     caller has no access to the project `default`, which is used otherwise.
+             * @description The project to use when a command of the caller names no project. Normally, such a command
+             *     uses the project `default`. This field is present only if the caller has no access to
+             *     `default`.
              */
             default_project?: string | null;
             expires_at?: components["schemas"]["Time"] | null;
             /**
-             * @description The groups of the logged-in user, written as role bindings name them, for example
-             *     `group:sso/ops`.
+             * @description The groups to which the logged-in user belongs, for example `group:sso/ops`. Use this form
+             *     of the name to give a role to a group.
              */
             groups?: string[];
-            /** @description The projects of which the caller is a member, with its role there. */
+            /**
+             * @description The projects that list the caller as a member. Each key is a project, and its value is the
+             *     caller's role in that project.
+             */
             member_of?: {
                 [key: string]: string;
             };
             /**
-             * @description The name of the caller's token, or `everybody` if the request had no token, or another
-             *     identity, such as the logged-in user `user:sso/ann`.
+             * @description The caller's name. Usually this is the name of its API token. It is `everybody` if the
+             *     request had no token. For a logged-in user, it is for example `user:sso/ann`.
              */
             name: string;
             /** @description All permissions of the caller, for example `read:job`. */
             permissions: string[];
-            /** @description All permissions of the caller in each project of which it is a member, by project name. */
+            /**
+             * @description All permissions of the caller in each project that lists the caller as a member. The key is
+             *     the project's name.
+             */
             permissions_in?: {
                 [key: string]: string[];
             };
@@ -9930,21 +10998,33 @@ export interface components {
             /** @description The caller's role. */
             role?: string | null;
             /**
-             * @description Whether the cluster checks tokens. False if it was started with `--insecure`, or is the
-             *     local development cluster of `orch dev`.
+             * @description Whether the cluster checks tokens. False if the cluster was started with `--insecure`. Also
+             *     false for the local development cluster of `orch dev`.
              */
             secure: boolean;
         };
-        /** @description An ACL entry: the permissions of an identity. */
+        /**
+         * @description One entry in the access control list (ACL) of a ZooKeeper znode, in a response. The entry gives
+         *     permissions to one identity.
+         */
         ZkAcl: {
-            /** @description The identity within the scheme. */
+            /**
+             * @description The identity that gets the permissions. Its form depends on the entry's authentication
+             *     scheme: for example, it is an IP address for the scheme `ip`.
+             */
             id: string;
             /** @description The permissions as letters: c(reate), d(elete), r(ead), w(rite), a(dmin). */
             perms: string;
-            /** @description The scheme: `world`, `digest`, `ip`, `x509`, `sasl`. */
+            /**
+             * @description The authentication scheme by which the identity is recognized: `world`, `digest`, `ip`,
+             *     `x509`, `sasl`.
+             */
             scheme: string;
         };
-        /** @description A change of a znode. */
+        /**
+         * @description One change of a znode, in the stream that answers a request to watch znodes. A znode is a node
+         *     in the ZooKeeper tree that orch serves.
+         */
         ZkChange: {
             /** @description The kind of the change: `created`, `deleted` or `data`. */
             change: string;
@@ -9956,26 +11036,31 @@ export interface components {
              *     watching after this change.
              */
             position: number;
-            /** @description The zxid of the change. */
+            /** @description The ID of the ZooKeeper transaction (zxid) that made the change. */
             zxid: string;
         };
-        /** @description A child in a list. */
+        /**
+         * @description One child znode, in a response that lists the children of a znode. A znode is a node in the
+         *     ZooKeeper tree that orch serves.
+         */
         ZkChild: {
             /** @description The child's name. */
             name: string;
             /** @description The child's path. */
             path: string;
-            /** @description The child's stat. */
+            /** @description The child znode's metadata, such as its version and its times. */
             stat: components["schemas"]["ZkStat"];
         };
         /**
-         * @description The status of the client sessions that an import or a migration has taken over from a ZooKeeper
-         *     ensemble.
+         * @description A part of the response about an import from a ZooKeeper ensemble. The import has taken over the
+         *     sessions of the ensemble's clients. This part shows how many of those clients have reconnected
+         *     to orch.
          */
         ZkClients: {
             /**
              * Format: int64
-             * @description The number of sessions that were ended before they reconnected, by an operator or a restore.
+             * @description The number of sessions that were ended before their clients reconnected. Such a session was
+             *     ended by an operator, or by restoring a snapshot of the cluster's state.
              */
             ended: number;
             /**
@@ -9984,8 +11069,8 @@ export interface components {
              */
             expired: number;
             /**
-             * @description Sessions whose clients have not reconnected: the first ten that still can, and the first ten
-             *     that have expired.
+             * @description Sessions whose clients have not reconnected. The list has the first ten sessions that are
+             *     still waiting for their client, and the first ten sessions that have expired.
              */
             missing: components["schemas"]["ZkSession"][];
             /**
@@ -10005,26 +11090,29 @@ export interface components {
             waiting: number;
         };
         /**
-         * @description The properties of the data copied from a ZooKeeper ensemble that the ZooKeeper settings of
-         *     orch's servers must support.
+         * @description Properties of the data that was copied from a ZooKeeper ensemble, in a response. The ZooKeeper
+         *     settings of orch's servers must support these properties.
          */
         ZkContents: {
-            /** @description The schemes in ACLs; at most 1,000. */
+            /**
+             * @description The authentication schemes that occur in the ACLs of the copied znodes. At most 1,000 are
+             *     listed.
+             */
             acl_schemes: string[];
             /**
              * @description The different lengths of the password hashes in ACLs of the scheme `digest`. A length
              *     indicates the hash algorithm.
              */
             hash_lengths: number[];
-            /** @description The path of the largest znode, shortened. */
+            /** @description The path of the largest znode. A long path is shortened. */
             largest_path: string;
             /**
              * Format: int64
              * @description The size in bytes of the request that a client would send to write the current data of the
-             *     largest znode. The servers' maximum request size has to allow it.
+             *     largest znode. The maximum request size of orch's servers must be at least this large.
              */
             largest_request: number;
-            /** @description Whether `/zookeeper/config` has addresses for clients. */
+            /** @description Whether the ensemble's znode `/zookeeper/config` lists addresses to which clients connect. */
             lists_client_addresses: boolean;
             /**
              * Format: int32
@@ -10055,9 +11143,11 @@ export interface components {
             ttl_nodes: number;
         };
         /**
-         * @description An import of znodes from ZooKeeper (the source) into a separate tree in orch (the copy). A live
-         *     migration is an import that keeps following the source ensemble until the cutover: the moment
-         *     when the copy replaces the tree that orch serves, and clients switch to orch.
+         * @description A response that describes an import of znodes from ZooKeeper. The ZooKeeper side is called the
+         *     source. The import builds a separate tree in orch, called the copy. A live migration is an
+         *     import that keeps following the source until the cutover. At the cutover, the copy replaces the
+         *     tree that orch serves, and clients switch to orch. A zxid is the ID of a ZooKeeper transaction.
+         *     A digest is ZooKeeper's checksum of a tree.
          */
         ZkImportRow: {
             /**
@@ -10072,8 +11162,8 @@ export interface components {
             bytes: number;
             clients?: components["schemas"]["ZkClients"] | null;
             /**
-             * @description The zxid at which a comparison with a fresh copy of the source was requested; null once that
-             *     comparison is done.
+             * @description The copy can be verified by comparing it with a second, fresh copy of the source. This is
+             *     the zxid at which such a comparison was requested; null once the comparison is done.
              */
             compare_since?: string | null;
             /**
@@ -10084,7 +11174,7 @@ export interface components {
             cut_over_at?: components["schemas"]["Time"] | null;
             /** @description The newest zxid of the source at the cutover. */
             cut_over_zxid?: string | null;
-            /** @description The digest (ZooKeeper's checksum of a tree) of the copy. */
+            /** @description The digest of the copy. */
             digest: string;
             /** @description The digest of the copy as ZooKeeper servers compute it if their character set is ASCII. */
             digest_ascii: string;
@@ -10102,7 +11192,8 @@ export interface components {
             generation: number;
             /**
              * Format: int64
-             * @description How many times the source has reported its newest zxid in a ping.
+             * @description The number of heartbeats received from the source. In each, the source reports its newest
+             *     zxid.
              */
             heard: number;
             /** @description When the source last sent anything. */
@@ -10114,8 +11205,8 @@ export interface components {
              */
             heard_ms_ago?: number | null;
             /**
-             * @description Whether orch still refuses ZooKeeper clients although the import has ended, as it does after
-             *     an aborted live migration.
+             * @description Whether orch still refuses ZooKeeper clients although the import has ended. That is the case
+             *     after a live migration was aborted.
              */
             keeps_closed: boolean;
             /**
@@ -10135,15 +11226,15 @@ export interface components {
             merged?: components["schemas"]["ZkMerged"] | null;
             /**
              * Format: int64
-             * @description Number of transactions with a digest mismatch.
+             * @description The number of transactions after which the checksums of the copy and of the source differed.
              */
             mismatches: number;
             /** @description The import's name. */
             name: string;
             /**
              * Format: int64
-             * @description The number of the next chunk that the import expects. The source's data is uploaded as rows,
-             *     in numbered chunks.
+             * @description The source's data is uploaded to orch in numbered chunks. This is the number of the next
+             *     chunk that the import expects.
              */
             next_chunk: number;
             /**
@@ -10153,7 +11244,8 @@ export interface components {
             nodes: number;
             /**
              * Format: int64
-             * @description Number of ephemeral znodes without a session: they stay until they are deleted.
+             * @description The number of ephemeral znodes that belong to no session. Such znodes stay until someone
+             *     deletes them.
              */
             orphans?: number;
             /** @description The phase of the import. */
@@ -10162,13 +11254,13 @@ export interface components {
             ports_seen: components["schemas"]["ZkPortSeen"][];
             /**
              * Format: int64
-             * @description The number of transactions that were verified: after each, the copy had the same digest
-             *     (checksum of the tree) as the source.
+             * @description The number of verified transactions. A transaction counts as verified if the copy and the
+             *     source have the same digest after applying that transaction.
              */
             proven: number;
             /** @description The reason why the import was stopped or aborted. */
             reason: string;
-            /** @description A stable code for `reason`, if it has one. */
+            /** @description A stable, machine-readable code for why the import was stopped or aborted, if there is one. */
             reason_code?: string | null;
             /**
              * Format: int64
@@ -10180,7 +11272,7 @@ export interface components {
              * @description The shortest session timeout in the copy, in milliseconds.
              */
             shortest_timeout_ms?: number | null;
-            /** @description The source of the import. */
+            /** @description A text that identifies the source, from which the import copies. */
             source: string;
             /** @description The newest known zxid of the source. */
             source_zxid: string;
@@ -10193,16 +11285,22 @@ export interface components {
             transactions: number;
             /**
              * Format: int64
-             * @description Number of znodes whose ACL the source itself has lost: only the super user can access them
-             *     until an ACL is set.
+             * @description The number of znodes whose ACL was already missing in the source. Only ZooKeeper's super
+             *     user can access such a znode until an ACL is set.
              */
             unknown_acls?: number;
-            /** @description The zxid of the first unverified transaction. */
+            /**
+             * @description The zxid of the first transaction after which the copy could not be verified against the
+             *     source.
+             */
             unverified_since?: string | null;
             /** @description The newest zxid of the copy. */
             zxid: string;
         };
-        /** @description A server of the ZooKeeper ensemble from which an import or a migration copies data to orch. */
+        /**
+         * @description One server of a ZooKeeper ensemble, in a response about an import. The import copies data from
+         *     that ensemble to orch.
+         */
         ZkMember: {
             /** @description The address of the server's client port, as `host:port`, if it is configured. */
             client?: string | null;
@@ -10214,7 +11312,10 @@ export interface components {
             /** @description The address of the server's quorum port, as `host:port`. */
             quorum: string;
         };
-        /** @description The znodes that were merged from an import into the tree that orch serves to ZooKeeper clients. */
+        /**
+         * @description A part of the response to merging an import from ZooKeeper. Merging adds the imported znodes to
+         *     the tree that orch serves to ZooKeeper clients.
+         */
         ZkMerged: {
             /**
              * Format: int64
@@ -10227,7 +11328,10 @@ export interface components {
              */
             nodes: number;
         };
-        /** @description A znode. */
+        /**
+         * @description A response with a znode's data and metadata. A znode is a node in the ZooKeeper tree that orch
+         *     serves.
+         */
         ZkNode: {
             /** @description The znode's ACL. */
             acl: components["schemas"]["ZkAcl"][];
@@ -10235,12 +11339,12 @@ export interface components {
             data?: string | null;
             /** @description The znode's path. */
             path: string;
-            /** @description The znode's stat. */
+            /** @description The znode's metadata, such as its version and its times. */
             stat: components["schemas"]["ZkStat"];
         };
         /**
-         * @description A client port that was found open on the ZooKeeper ensemble from which a migration copies, so
-         *     that clients could still connect there.
+         * @description An open client port of a ZooKeeper ensemble, in a response about a migration from that ensemble
+         *     to orch. While the port is open, clients can still connect to the ensemble.
          */
         ZkPortSeen: {
             /** @description The port's address, as `host:port`. */
@@ -10250,7 +11354,10 @@ export interface components {
             /** @description The machine that saw the port open. */
             from: string;
         };
-        /** @description The result of deleting znodes. */
+        /**
+         * @description The response to a request to delete znodes. A znode is a node in the ZooKeeper tree that orch
+         *     serves.
+         */
         ZkRemoved: {
             /**
              * Format: int64
@@ -10258,7 +11365,10 @@ export interface components {
              */
             nodes: number;
         };
-        /** @description An orch server with its ZooKeeper endpoint: the port on which it serves ZooKeeper clients. */
+        /**
+         * @description One orch server with its ZooKeeper endpoint, in a response. The endpoint is the port on which
+         *     the server serves ZooKeeper clients.
+         */
         ZkServer: {
             /** @description Whether the server has an endpoint, with or without TLS. */
             has_endpoint: boolean;
@@ -10269,24 +11379,29 @@ export interface components {
             settings?: components["schemas"]["ZkSettings"] | null;
         };
         /**
-         * @description The servers of the cluster with their ZooKeeper endpoints: the ports on which they serve
-         *     ZooKeeper clients.
+         * @description A response that lists the cluster's servers with their ZooKeeper endpoints. A ZooKeeper endpoint
+         *     is the port on which an orch server serves ZooKeeper clients.
          */
         ZkServers: {
             /**
              * Format: int32
-             * @description The version of the Raft log's data format that the cluster uses.
+             * @description The version of the storage format that the cluster uses for its state. It is the newest
+             *     format that all servers support. Release 0.5 supports format 5.
              */
             format: number;
             /** @description The servers, ordered by name. */
             servers: components["schemas"]["ZkServer"][];
         };
-        /** @description A session of a ZooKeeper client. */
+        /**
+         * @description The session of a ZooKeeper client, in a response. orch serves such clients in place of
+         *     ZooKeeper.
+         */
         ZkSession: {
             /**
-             * @description The paths of the session's first ten ephemeral znodes; long paths are shortened. For a
-             *     session in the state `revoked`, these are instead the parent znodes below which no ephemeral
-             *     znode can be created while it has that state.
+             * @description The paths of the session's first ten ephemeral znodes; long paths are shortened. If
+             *     restoring a snapshot of the cluster's state has ended the session (the state `revoked`), the
+             *     parents of those znodes are listed instead. No ephemeral znode can be created below those
+             *     parents while the session has that state.
              */
             ephemeral_paths: string[];
             /**
@@ -10297,15 +11412,16 @@ export interface components {
             /** @description The session's ID, for example `0x1f`. */
             id: string;
             /**
-             * @description The session's state. `waiting`: it was imported from a ZooKeeper ensemble, and its client
-             *     has not reconnected to orch yet. `revoked`: restoring a snapshot has ended it, which its
-             *     client may not know yet.
+             * @description The session's state. `waiting`: the session was imported from a ZooKeeper ensemble, and its
+             *     client has not reconnected to orch yet. `revoked`: restoring a snapshot of the cluster's
+             *     state has ended the session, and its client may not know that yet.
              */
             state: components["schemas"]["ZkSessionState"];
             /**
              * Format: int64
-             * @description For a session in the state `waiting`, the milliseconds that its client has at least left to
-             *     reconnect. The countdown starts again when the cluster gets a new leader.
+             * @description The time left for the client to reconnect, in milliseconds. The client gets at least this
+             *     long. Only for a session that was imported from a ZooKeeper ensemble, and whose client has
+             *     not reconnected to orch yet. The countdown starts again when the cluster gets a new leader.
              */
             time_left_ms?: number | null;
             /**
@@ -10315,15 +11431,16 @@ export interface components {
             timeout_ms: number;
         };
         /**
-         * @description The state of a ZooKeeper session. `waiting`: it was imported from a ZooKeeper ensemble, and
-         *     its client has not reconnected to orch yet. `revoked`: restoring a snapshot has ended it,
-         *     which its client may not know yet.
+         * @description The state of a ZooKeeper client's session. `waiting`: the session was imported from a
+         *     ZooKeeper ensemble, and its client has not reconnected to orch yet. `revoked`: restoring a
+         *     snapshot of the cluster's state has ended the session, and its client may not know that yet.
          * @enum {string}
          */
         ZkSessionState: "active" | "waiting" | "revoked" | "expired" | "ended";
         /**
-         * @description The settings with which an orch server serves ZooKeeper clients (its ZooKeeper endpoint),
-         *     without secrets. Each field corresponds to the server's flag `--zk-…` of the same name.
+         * @description The settings of an orch server's ZooKeeper endpoint, in a response. The endpoint is the port on
+         *     which the server serves ZooKeeper clients. Each field corresponds to the server's flag `--zk-…`
+         *     of the same name. Secrets are left out.
          */
         ZkSettings: {
             /**
@@ -10379,18 +11496,18 @@ export interface components {
              */
             plain: boolean;
             /**
-             * @description Whether clients can read without a leader.
+             * @description Whether ZooKeeper clients can still read while the cluster has no leader.
              * @default false
              */
             read_only: boolean;
             /**
-             * @description Whether the super user may change the server list.
+             * @description Whether the super user may change the list of servers with ZooKeeper's `reconfig` command.
              * @default false
              */
             reconfig: boolean;
             /**
-             * @description The authentication schemes with one of which each client must authenticate; empty if
-             *     authentication is not required.
+             * @description The authentication schemes that are required of clients. Each client must authenticate with
+             *     one of them. Empty if authentication is not required.
              * @default []
              */
             require_auth: string[];
@@ -10410,7 +11527,7 @@ export interface components {
              */
             skip_acl: boolean;
             /**
-             * @description Whether there is a super user.
+             * @description Whether a ZooKeeper super user is configured. No ACL restricts that user.
              * @default false
              */
             super_digest: boolean;
@@ -10425,7 +11542,10 @@ export interface components {
              */
             tls_client_ca: boolean;
         };
-        /** @description The settings and contents of the ZooKeeper ensemble from which a migration copies data to orch. */
+        /**
+         * @description A response with the settings and contents of a ZooKeeper ensemble. A migration copies that
+         *     ensemble's data to orch.
+         */
         ZkSource: {
             contents?: components["schemas"]["ZkContents"] | null;
             /** @description The settings that the ensemble's servers reported when the migration started. */
@@ -10437,7 +11557,11 @@ export interface components {
                 [key: string]: string;
             };
         };
-        /** @description The stat of a znode. Zxids and session IDs are hexadecimal, for example `0x1f`. */
+        /**
+         * @description The metadata of a znode, in a response. ZooKeeper calls it the stat. A znode is a node in the
+         *     ZooKeeper tree that orch serves. A zxid is the ID of a ZooKeeper transaction. Zxids and session
+         *     IDs are hexadecimal, for example `0x1f`.
+         */
         ZkStat: {
             /**
              * Format: int32
@@ -10480,41 +11604,47 @@ export interface components {
             ttl_ms?: number | null;
             /**
              * Format: int32
-             * @description The version of the znode's data, for `?version=`.
+             * @description The version of the znode's data. Pass this number as `?version=` in a later change. That
+             *     change then succeeds only if the data still has this version.
              */
             version: number;
         };
         /**
-         * @description A request that advances an import of znodes from ZooKeeper (the source) into a separate tree in
-         *     orch (the copy). The field `step` selects the action. The cutover is the moment when the copy
-         *     replaces the tree that orch serves to clients.
+         * @description A request that starts, advances or ends an import of znodes from ZooKeeper. The field `step`
+         *     selects the action. The ZooKeeper side is called the source. The import builds a separate tree
+         *     in orch, called the copy. At the cutover, the copy replaces the tree that orch serves to
+         *     clients. Alternatively, a merge adds the copy's znodes to that tree. A zxid is the ID of a
+         *     ZooKeeper transaction.
          */
         ZkStep: {
             /** @description Whether to discard what was copied so far. */
             again?: boolean;
             /** @description Whether to follow the source until the cutover. */
             live?: boolean;
-            /** @description The source of the import. */
+            /** @description A text that identifies the source, from which the import copies. */
             source: string;
             /** @enum {string} */
             step: "start";
         } | {
             /**
              * Format: int64
-             * @description The import's current `generation`, a counter that increases whenever the import starts
+             * @description The import's current `generation`. That counter increases whenever the import starts
              *     over. The step is refused if the import has another value.
              */
             generation: number;
             /** @enum {string} */
             step: "anew";
-            /** @description The reason; may be empty. */
+            /** @description The reason for starting over; may be empty. */
             why?: string;
         } | {
-            /** @description Whether the copy may contain some transactions that are newer than `zxid`. */
+            /**
+             * @description Whether the source may have changed while it was being read. The copy may then contain
+             *     some transactions that are newer than the zxid that this request reports.
+             */
             fuzzy: boolean;
             /**
              * Format: int64
-             * @description The import's current `generation`, a counter that increases whenever the import starts
+             * @description The import's current `generation`. That counter increases whenever the import starts
              *     over. The step is refused if the import has another value.
              */
             generation: number;
@@ -10525,7 +11655,7 @@ export interface components {
         } | {
             /**
              * Format: int64
-             * @description The import's current `generation`, a counter that increases whenever the import starts
+             * @description The import's current `generation`. That counter increases whenever the import starts
              *     over. The step is refused if the import has another value.
              */
             generation: number;
@@ -10535,12 +11665,12 @@ export interface components {
             /** @enum {string} */
             step: "compare";
         } | {
-            /** @description The zxid that must be the newest of the copy, for example `0x1f`. */
+            /** @description The zxid that the copy's newest transaction must have, for example `0x1f`. */
             at: string;
             /**
              * Format: int64
-             * @description The import's field `attempt`, which counts cancelled cutovers, as the caller last read
-             *     it. The step applies only if no cutover has been cancelled since.
+             * @description The value of the import's field `attempt` that the caller last read. That field counts
+             *     cancelled cutovers. The step applies only if no cutover has been cancelled since.
              */
             attempt?: number | null;
             /**
@@ -10574,15 +11704,20 @@ export interface components {
             step: "source_settings";
         } | {
             /**
-             * @description The target path; missing parents are created. At `/` the root keeps its own data and
-             *     ACL, unless the whole tree is merged.
+             * @description The path at which the copied znodes are added, in the tree that orch serves to clients.
+             *     Missing parents are created. If the path is `/`, the root keeps its own data and ACL,
+             *     unless the whole copy is merged.
              */
             at: string;
-            /** @description The action for existing znodes: `refuse`, `keep`, `overwrite` or `replace`. */
+            /**
+             * @description What to do with znodes that already exist at the target. `refuse`: refuse the merge.
+             *     `keep`: leave them unchanged. `overwrite`: replace their data and ACLs. `replace`: first
+             *     remove everything at the target.
+             */
             existing: string;
             /**
              * Format: int64
-             * @description The import's current `generation`, a counter that increases whenever the import starts
+             * @description The import's current `generation`. That counter increases whenever the import starts
              *     over. The step is refused if the import has another value.
              */
             generation?: number | null;
@@ -10599,21 +11734,24 @@ export interface components {
         } | {
             /**
              * Format: int64
-             * @description The import's current `generation`, a counter that increases whenever the import starts
+             * @description The import's current `generation`. That counter increases whenever the import starts
              *     over. The step is refused if the import has another value.
              */
             generation?: number | null;
             /**
-             * @description Whether to open the ZooKeeper endpoint to clients, with the tree that orch has; also
-             *     possible after the import was aborted.
+             * @description Whether orch starts to accept ZooKeeper clients. The clients then see orch's existing
+             *     tree, not the imported copy. This can also be requested after the import was aborted.
              */
             open?: boolean;
-            /** @description The reason. */
+            /** @description The reason for aborting the import. */
             reason: string;
             /** @enum {string} */
             step: "abort";
         };
-        /** @description A summary of all znodes. */
+        /**
+         * @description A response with totals for the whole ZooKeeper tree that orch serves. A node of that tree is
+         *     called a znode.
+         */
         ZkSummary: {
             /**
              * Format: int64
@@ -10625,7 +11763,7 @@ export interface components {
              * @description The size of all paths and data in bytes.
              */
             bytes: number;
-            /** @description The digest of the tree, as computed by ZooKeeper 3.6 and later. */
+            /** @description The checksum (digest) of the tree, as computed by ZooKeeper 3.6 and later. */
             digest: string;
             /**
              * Format: int64
@@ -10655,20 +11793,30 @@ export interface components {
             sessions: number;
             /**
              * Format: int64
-             * @description The number of imported sessions that wait for their clients to reconnect.
+             * @description The number of sessions that were imported from a ZooKeeper ensemble, and whose clients have
+             *     not reconnected to orch yet.
              */
             waiting_sessions?: number;
-            /** @description The newest zxid. */
+            /** @description The ID of the newest ZooKeeper transaction (zxid). */
             zxid: string;
         };
-        /** @description The upper levels of a znode tree. */
+        /**
+         * @description A response that lists a znode and the znodes below it, down to the requested depth. A znode is a
+         *     node in the ZooKeeper tree that orch serves.
+         */
         ZkTree: {
-            /** @description Whether rows were left out because of the limit. */
+            /**
+             * @description Whether some znodes were left out, because the response has reached its maximum number of
+             *     rows.
+             */
             cut: boolean;
             /** @description The znodes, parents first. */
             rows: components["schemas"]["ZkTreeRow"][];
         };
-        /** @description A znode with the totals of its subtree. */
+        /**
+         * @description One znode with the totals of its subtree, in a response that lists a part of the tree. A znode
+         *     is a node in the ZooKeeper tree that orch serves.
+         */
         ZkTreeRow: {
             /**
              * Format: int64
@@ -10677,7 +11825,7 @@ export interface components {
             bytes: number;
             /**
              * Format: int64
-             * @description The size of the data in the subtree in bytes, including that of this znode.
+             * @description The size of the data in the subtree in bytes, including this znode's own data.
              */
             bytes_below: number;
             /**
@@ -10687,7 +11835,7 @@ export interface components {
             children: number;
             /**
              * Format: int32
-             * @description The znode's level below the topmost znode.
+             * @description How many levels the znode is below the znode that the request names.
              */
             depth: number;
             /** @description The kind of the znode. */
@@ -10700,16 +11848,25 @@ export interface components {
             /** @description The znode's path. */
             path: string;
         };
-        /** @description A warning about ZooKeeper's clients that needs an operator. */
+        /**
+         * @description A warning about orch's ZooKeeper service, in a response. An operator has to attend to either a
+         *     migration from ZooKeeper or some client sessions.
+         */
         ZkWarning: {
             /** @description The remedy. */
             next_step: components["schemas"]["NextStep"];
             /** @description The problem in words. */
             sentence: string;
-            /** @description The subject of the warning: `migration NAME` or `revoked sessions`. */
+            /**
+             * @description What the warning is about: `migration NAME`, or `revoked sessions` for sessions that were
+             *     ended by restoring a snapshot of the cluster's state.
+             */
             subject: string;
         };
-        /** @description The result of writing a znode. */
+        /**
+         * @description The response to a request to write a znode's data. A znode is a node in the ZooKeeper tree that
+         *     orch serves.
+         */
         ZkWritten: {
             /** @description Whether the znode was created. */
             created: boolean;
@@ -10720,11 +11877,12 @@ export interface components {
              * @description The znode's new version.
              */
             version: number;
-            /** @description The zxid of the change. */
+            /** @description The ID of the ZooKeeper transaction (zxid) that made the change. */
             zxid: string;
         };
         /**
-         * @description The kind of a znode, which decides when it is deleted.
+         * @description The kind of a znode, which decides when the znode is deleted. A znode is a node in the
+         *     ZooKeeper tree that orch serves.
          * @enum {string}
          */
         ZnodeKind: "persistent" | "ephemeral" | "container" | "ttl";
