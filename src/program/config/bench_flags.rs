@@ -370,7 +370,7 @@ pub enum BenchVerb {
             value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
         rate: u32,
         /// How long to follow the ensemble
-        #[arg(long, default_value = "10s", value_parser = parse_run)]
+        #[arg(long, default_value = "10s")]
         run: Millis,
         /// Number of runs for reading and copying
         #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
