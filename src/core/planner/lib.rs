@@ -90,6 +90,8 @@ pub struct Unplaced {
     pub count: u32,
     /// Why the nodes refused the last of them.
     pub refusals: NodeRefusals,
+    /// For each that waits for a certain node: that node, where capacity is being freed or reserved.
+    pub awaited_nodes: Vec<NodeName>,
 }
 
 impl Unplaced {
@@ -109,8 +111,6 @@ pub struct Plan {
     pub commands: Vec<Command>,
     /// Jobs with unplaced replicas: plan again when nodes change.
     pub unplaced: BTreeMap<JobId, Unplaced>,
-    /// The nodes on which capacity is being freed, or is reserved, for those.
-    pub reserved_nodes: BTreeSet<NodeName>,
     /// Replacements whose images have to be fetched or kept, for all jobs that were planned.
     pub replacements: BTreeMap<(JobId, u32), Replacement>,
     /// When to plan again at the latest, for deadlines and delays.
@@ -129,18 +129,10 @@ impl Plan {
         self.replan_at = Some(self.replan_at.map_or(at, |known| known.min(at)));
     }
 
-    /// Records the node that an unplaced replica waits for, if any.
-    fn reserve_node_of(&mut self, refusals: &NodeRefusals) {
-        if let Some(NodeRefusal::BeingFreed { node } | NodeRefusal::ReservedForJob { node }) =
-            refusals.most_frequent()
-        {
-            self.reserved_nodes.insert(node.clone());
-        }
-    }
-
     /// Counts a replica that no node can take.
     fn add_unplaced(&mut self, job: &JobId, refusals: NodeRefusals) -> &mut Unplaced {
-        let known = self.unplaced.entry(job.clone()).or_insert(Unplaced { count: 0, refusals });
+        let first = Unplaced { count: 0, refusals, awaited_nodes: Vec::new() };
+        let known = self.unplaced.entry(job.clone()).or_insert(first);
         known.count += 1;
         known
     }

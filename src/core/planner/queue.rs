@@ -216,10 +216,11 @@ impl<'r, 's> PlacementRound<'r, 's> {
             }
             _ => None,
         };
+        let awaited = pending.as_ref().map(|pending| &pending.node).or(kept.as_ref()).cloned();
         let kept = kept.map(|node| NodeRefusals::only(NodeRefusal::ReservedForJob { node }));
         let expected = pending.as_ref().map(PendingCapacity::refusals).or(kept);
-        expected.iter().for_each(|refusals| self.plan.reserve_node_of(refusals));
         let known = self.plan.add_unplaced(request.id, NodeRefusals::default());
+        known.awaited_nodes.extend(awaited);
         // A replica for which capacity is being freed must not lose it to another.
         if pending.is_some() || !known.is_capacity_pending() {
             known.refusals = expected.unwrap_or_else(|| self.fleet.refusals(request));
@@ -250,8 +251,9 @@ impl<'r, 's> PlacementRound<'r, 's> {
                 if overdue.is_some() && !is_freed && self.state.live_count(id) > 0 {
                     self.stalled_gangs.push(gang);
                 }
-                self.plan.reserve_node_of(&refusal.refusals);
-                self.plan.add_unplaced(id, refusal.refusals).count = gang.len() as u32;
+                let known = self.plan.add_unplaced(id, refusal.refusals);
+                known.count = gang.len() as u32;
+                known.awaited_nodes = refusal.awaited_nodes;
                 self.victims.entry(id).or_default().extend(refusal.victims);
             }
         }

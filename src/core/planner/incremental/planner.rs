@@ -169,7 +169,8 @@ impl Planner {
         }
         if !self.scope.jobs.is_empty() {
             self.backlog.resize_pass(is_stalled);
-            self.reserved_nodes.clone_from(&plan.reserved_nodes);
+            let awaited = plan.unplaced.values().flat_map(|unplaced| &unplaced.awaited_nodes);
+            self.reserved_nodes = awaited.cloned().collect();
         }
         if placed.iter().any(|(id, last)| *last > end && !overtaking.contains(id)) {
             order::truncate(&mut plan.commands, end, &overtaking);

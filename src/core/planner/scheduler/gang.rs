@@ -6,7 +6,7 @@ use super::node_table::NodeIndex;
 use super::preempt::PendingCapacity;
 use super::reserve::ReservedNodes;
 use super::{NodeRefusal, NodeRefusals, PlacementRequest};
-use crate::model::name::{AllocId, JobId};
+use crate::model::name::{AllocId, JobId, NodeName};
 use crate::model::quota::QuotaUsage;
 use crate::model::time::Timestamp;
 use crate::state::{NodeUse, Placement, State};
@@ -25,6 +25,8 @@ pub(crate) struct GangRefusal {
     pub(crate) refusals: NodeRefusals,
     /// The allocations to stop, after which all runs fit.
     pub(crate) victims: Vec<AllocId>,
+    /// The nodes that are kept for its runs.
+    pub(crate) awaited_nodes: Vec<NodeName>,
 }
 
 impl<'s> Fleet<'s> {
@@ -63,6 +65,7 @@ impl<'s> Fleet<'s> {
         let mut rows = Vec::new();
         let mut victims = Vec::new();
         let mut reserved = ReservedNodes::new();
+        let mut awaited_nodes = Vec::new();
         let mut why = None;
         let mut freed = None;
         let mut kept = None;
@@ -74,10 +77,12 @@ impl<'s> Fleet<'s> {
             why.get_or_insert_with(|| self.refusals(request));
             if let Some(PendingCapacity { node, victims: more }) = self.free_capacity(request) {
                 victims.extend(more);
+                awaited_nodes.push(node.clone());
                 freed = Some(NodeRefusal::BeingFreed { node });
                 return true;
             }
             let node = overdue.and_then(|due| self.reserve_node(request, due, &mut reserved));
+            awaited_nodes.extend(node.clone());
             kept = node.map(|node| NodeRefusal::ReservedForJob { node });
             kept.is_some()
         });
@@ -87,7 +92,9 @@ impl<'s> Fleet<'s> {
         let waits =
             kept.map(|kept| (kept, Vec::new())).or(freed.map(|freed| (freed, victims.clone())));
         if has_prospect && let Some((refusal, victims)) = waits {
-            return Err(GangRefusal { refusals: NodeRefusals::only(refusal), victims });
+            awaited_nodes.extend(rows.into_iter().map(|row| row.node));
+            let refusals = NodeRefusals::only(refusal);
+            return Err(GangRefusal { refusals, victims, awaited_nodes });
         }
         for victim in victims.drain(..) {
             self.preemption.victims.remove(&victim);
@@ -104,6 +111,7 @@ impl<'s> Fleet<'s> {
         (self.group_nodes, self.preemption.work) = (group_nodes, undo.preemption_work);
         self.forget_job(first);
         let refusal = NodeRefusal::Gang { fitting: rows.len(), runs: requests.len(), why };
-        Err(GangRefusal { refusals: NodeRefusals::only(refusal), victims })
+        let refusals = NodeRefusals::only(refusal);
+        Err(GangRefusal { refusals, victims, awaited_nodes: Vec::new() })
     }
 }

@@ -220,6 +220,55 @@ fn a_lost_plan_is_repeated_and_a_deadline_survives_other_passes() {
     assert_eq!(leader.planner.due_at(), Some(deadline.unwrap()));
 }
 
+/// What happens, to which job, its replicas, cores and extra priority, and whether passes follow.
+type Change = (u8, u8, u32, u64, u8, bool);
+
+/// Fails if a full pass places a replica although the incremental planner has nothing due.
+fn assert_no_job_is_forgotten(changes: Vec<Change>) {
+    let mut leader = Leader::new(2);
+    leader.cluster.create("team", limits("cpu=2", "cpu=4"));
+    for (step, (what, n, replicas, size, priority, plans)) in changes.into_iter().enumerate() {
+        let name = if n < 9 { format!("j{n}") } else { format!("team/j{n}") };
+        let job: JobId = name.parse().unwrap();
+        let node: NodeName = "n0".parse().unwrap();
+        let mut spec = cores(&name, JobKind::Service { replicas }, size, 50 + priority);
+        match what {
+            0 => spec.placement.max_per_node = Some(1),
+            1 if (1..9).contains(&n) => spec.placement.with.push(numbered(0)),
+            2 if (1..9).contains(&n) => {
+                spec.placement.avoid.push(AvoidRule { job: numbered(0), by: NodeProperty::Name });
+            }
+            3 => {
+                let completions = replicas;
+                let parallelism = replicas;
+                spec.kind = JobKind::Batch { timeout: None, completions, parallelism, retries: 0 };
+                spec.placement.gang = true;
+            }
+            _ => {}
+        }
+        let command = match what {
+            0..=5 => Some(Command::SubmitJob { spec: Arc::new(spec), if_version: None }),
+            6 => Some(Command::ScaleJob { job, replicas }),
+            7 | 8 => Some(Command::StopJob { job, purge: what == 7 }),
+            9 => Some(Command::SetEligibility { node, eligible: priority == 0 }),
+            10 => Some(Command::RegisterNode { spec: Node::example(&format!("m{step}")).spec }),
+            _ => None,
+        };
+        if let Some(command) = command {
+            leader.cluster.ask(command);
+        } else if what == 11 {
+            (0..6).for_each(|i| leader.submit(work(&format!("s{step}-{i}"), 1, 50)));
+        } else {
+            leader.confirm_stops();
+        }
+        if plans {
+            leader.settle();
+            let commands = leader.cluster.plan().commands;
+            assert!(!commands.iter().any(|c| matches!(c, Command::Place(_))), "{:?}", commands);
+        }
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 200, failure_persistence: None, ..ProptestConfig::default() })]
 
@@ -227,49 +276,18 @@ proptest! {
     fn when_nothing_is_due_a_full_pass_places_nothing(
         changes in prop::collection::vec((0..14_u8, 0..12_u8, 1..4_u32, 1..4_u64, 0..2_u8, any::<bool>()), 1..40),
     ) {
-        let mut leader = Leader::new(2);
-        leader.cluster.create("team", limits("cpu=2", "cpu=4"));
-        for (step, (what, n, replicas, size, priority, plans)) in changes.into_iter().enumerate() {
-            let name = if n < 9 { format!("j{n}") } else { format!("team/j{n}") };
-            let job: JobId = name.parse().unwrap();
-            let node: NodeName = "n0".parse().unwrap();
-            let mut spec = cores(&name, JobKind::Service { replicas }, size, 50 + priority);
-            match what {
-                0 => spec.placement.max_per_node = Some(1),
-                1 if (1..9).contains(&n) => spec.placement.with.push(numbered(0)),
-                2 if (1..9).contains(&n) => {
-                    spec.placement.avoid.push(AvoidRule { job: numbered(0), by: NodeProperty::Name });
-                }
-                3 => {
-                    let completions = replicas;
-                    let parallelism = replicas;
-                    spec.kind = JobKind::Batch { timeout: None, completions, parallelism, retries: 0 };
-                    spec.placement.gang = true;
-                }
-                _ => {}
-            }
-            let command = match what {
-                0..=5 => Some(Command::SubmitJob { spec: Arc::new(spec), if_version: None }),
-                6 => Some(Command::ScaleJob { job, replicas }),
-                7 | 8 => Some(Command::StopJob { job, purge: what == 7 }),
-                9 => Some(Command::SetEligibility { node, eligible: priority == 0 }),
-                10 => Some(Command::RegisterNode { spec: Node::example(&format!("m{step}")).spec }),
-                _ => None,
-            };
-            if let Some(command) = command {
-                leader.cluster.ask(command);
-            } else if what == 11 {
-                (0..6).for_each(|i| leader.submit(work(&format!("s{step}-{i}"), 1, 50)));
-            } else {
-                leader.confirm_stops();
-            }
-            if plans {
-                leader.settle();
-                let commands = leader.cluster.plan().commands;
-                prop_assert!(!commands.iter().any(|c| matches!(c, Command::Place(_))), "{:?}", commands);
-            }
-        }
+        assert_no_job_is_forgotten(changes);
     }
+}
+
+#[test]
+fn capacity_that_an_update_no_longer_waits_for_goes_to_a_refused_job() {
+    assert_no_job_is_forgotten(vec![
+        (0, 0, 2, 2, 0, true),
+        (0, 0, 2, 3, 0, true),
+        (11, 0, 1, 1, 0, true),
+        (0, 1, 1, 2, 1, true),
+    ]);
 }
 
 #[test]
