@@ -12,7 +12,7 @@ use super::gpus::tightest_devices;
 use super::{refusal, score};
 use crate::limits::REBALANCE_MOVES_MAX;
 use crate::model::allocation::{Allocation, StopReason};
-use crate::model::job::{JobKind, JobSpec};
+use crate::model::job::{JobKind, JobSpec, VolumeSource};
 use crate::model::name::{AllocId, JobId, NodeName};
 use crate::model::node::Node;
 use crate::model::placement::AvoidRule;
@@ -121,6 +121,12 @@ struct CandidateMove {
     gain: Gain,
 }
 
+/// Whether a task can write to a path of its host. Another host would not have those files.
+fn writes_to_host(spec: &JobSpec) -> bool {
+    let mut mounts = spec.tasks.iter().flat_map(|task| &task.volumes);
+    mounts.any(|mount| matches!(mount.source, VolumeSource::Path(_)) && !mount.read_only)
+}
+
 /// Whether replicas of the job may be moved now.
 fn is_movable(state: &State, now: Timestamp, id: &JobId, job: &Job) -> bool {
     let spec = job.spec();
@@ -133,6 +139,7 @@ fn is_movable(state: &State, now: Timestamp, id: &JobId, job: &Job) -> bool {
     job.active()
         && service
         && !state.stays_with_data(id, spec)
+        && !writes_to_host(spec)
         && job.volume_nodes.is_empty()
         && spec.placement.together.is_none()
         && !spec.placement.limits_values()
@@ -563,6 +570,24 @@ mod tests {
         let request = Command::MoveAllocs { moves: moves.iter().map(Into::into).collect() };
         world.apply(request);
         assert_eq!(propose(&world.state, world.now, 10), [], "it is on its way");
+    }
+
+    #[test]
+    fn a_replica_that_writes_to_a_host_path_stays() {
+        let mut world = World::new(&[4000, 4000]);
+        world.state_of("n1", crate::model::node::NodeState::Lost);
+        for (job, read_only) in [("writer", false), ("reader", true)] {
+            let mut spec = super::super::tests::with_data(service(job, 2, 200, 50));
+            spec.tasks[0].volumes[0].source = VolumeSource::Path("/srv/files".into());
+            spec.tasks[0].volumes[0].read_only = read_only;
+            world.submit(&spec);
+            world.place(job, 0, None).unwrap();
+            world.place(job, 1, None).unwrap();
+        }
+        world.state_of("n1", crate::model::node::NodeState::Ready);
+        settled(&mut world);
+        let moves = propose(&world.state, world.now, 10);
+        assert_eq!(moves.iter().map(|known| known.job.to_string()).collect::<Vec<_>>(), ["reader"]);
     }
 
     #[derive(Debug, Clone)]
