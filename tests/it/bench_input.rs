@@ -1,6 +1,9 @@
-//! `orch bench` removes nothing of its user's, and prints no figure without a measurement.
+//! `orch bench` removes all of its own and nothing of its user's, and prints no figure without a measurement.
 
-use crate::support::{Cluster, orch};
+use rustix::process::Signal;
+
+use crate::support::docker::require_image;
+use crate::support::{Cluster, LONG, Process, command, orch, wait_until};
 
 fn words(line: &str) -> Vec<&str> {
     line.split_whitespace().collect()
@@ -47,4 +50,33 @@ fn variables_of_the_project_stay() {
     cluster.orch(&words("var get bench/0 --project bench")).ok().says(&["mine"]);
     let left = cluster.orch(&words("var ls --project bench -o json")).ok().json();
     assert_eq!(left.as_array().unwrap().len(), 1, "{left}");
+}
+
+/// Sends a signal to the benchmark as soon as `list` shows something, which must then be removed.
+fn interrupt(cluster: &Cluster, benchmark: &str, signal: Signal, list: &str) {
+    let address = format!("http://{}", cluster.api_address("s1"));
+    let mut command = command(&[("ORCH_ADDR", &address)], &words(benchmark));
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let mut process = Process::start("bench", &mut command, log.path());
+    let count = || cluster.orch(&words(list)).ok().json().as_array().unwrap().len();
+    wait_until(list, LONG, || if count() > 0 { Ok(()) } else { Err(process.log()) });
+
+    process.signal(signal);
+
+    assert_eq!(process.wait(LONG).code(), Some(1), "{}", process.log());
+    assert!(process.log().contains("had started was removed"), "{}", process.log());
+    assert_eq!(count(), 0, "{benchmark}");
+}
+
+#[test]
+fn an_interrupted_benchmark_leaves_no_variable_and_no_job() {
+    // Without a node, the jobs wait until the signal.
+    let cluster = Cluster::start(1);
+    let image = require_image();
+    let variables = "var ls --project bench -o json";
+    let jobs = "status -o json";
+
+    interrupt(&cluster, "bench store --api --outstanding 64 --run 10m", Signal::INT, variables);
+    interrupt(&cluster, &format!("bench workflow --image {image}"), Signal::TERM, jobs);
+    interrupt(&cluster, &format!("bench start --image {image} --containers 1"), Signal::INT, jobs);
 }

@@ -20,8 +20,10 @@ pub(super) async fn docker(args: &[&str]) -> Result<String, BenchError> {
         command: args.first().copied().unwrap_or_default().to_owned(),
         message,
     };
-    let output = Command::new("docker").args(args).stdin(Stdio::null()).kill_on_drop(true).output();
-    let output = tokio::time::timeout(COMMAND_TIMEOUT, output)
+    let mut command = Command::new("docker");
+    // In its own group, Ctrl-C does not end it halfway.
+    command.args(args).stdin(Stdio::null()).process_group(0).kill_on_drop(true);
+    let output = tokio::time::timeout(COMMAND_TIMEOUT, command.output())
         .await
         .map_err(|_| failed(format!("no answer within {} s", COMMAND_TIMEOUT.as_secs())))?
         .map_err(|error| failed(error.to_string()))?;

@@ -35,6 +35,14 @@ pub enum BenchError {
     /// The user interrupted the benchmark.
     #[error("interrupted; everything that the benchmark had started was removed")]
     Interrupted,
+    /// The benchmark could not remove what it has created.
+    #[error("{reason}\nThe benchmark may have left something; remove what is named {name}.")]
+    NotRemoved {
+        /// The name of its job or containers, or the prefix of its variables.
+        name: String,
+        /// The first error.
+        reason: String,
+    },
 }
 
 impl BenchError {

@@ -35,6 +35,7 @@ pub mod machine_info;
 pub mod figures;
 pub mod forecast;
 mod image;
+mod interrupt;
 pub mod limits;
 pub mod marathon;
 mod mesos;

@@ -4,13 +4,14 @@
 use std::sync::LazyLock;
 use std::time::Instant;
 
+use futures::{StreamExt as _, stream};
 use serde::Serialize;
 use serde_json::json;
-use tokio::task::JoinSet;
 
 use super::cluster::{ClusterClient, POLL_INTERVAL, WAIT_TIMEOUT};
 use super::engine::docker;
 use super::error::BenchError;
+use super::interrupt::Interrupt;
 use super::{Spread, millis};
 use crate::config::BenchApi;
 use crate::view::allocation::{AllocationRow, AllocationState};
@@ -45,12 +46,19 @@ pub struct StartRow {
 
 static JOB: LazyLock<String> = LazyLock::new(|| crate::own_name("start"));
 
-/// Runs the benchmark and removes what it created.
+/// Runs the benchmark and removes what it created, also after a failure or a signal.
 ///
 /// # Errors
 /// See [`BenchError`].
 pub async fn run(options: &Options) -> Result<Vec<StartRow>, BenchError> {
-    let bench = StartBench { options, cluster: ClusterClient::new(&options.api)? };
+    let cluster = ClusterClient::new(&options.api)?;
+    let bench = StartBench { options, cluster, interrupt: Interrupt::default() };
+    let remove = async { bench.cluster.purge(&JOB).await.and(remove_containers().await) };
+    bench.interrupt.run(&JOB, measure(&bench), remove).await
+}
+
+async fn measure(bench: &StartBench<'_>) -> Result<Vec<StartRow>, BenchError> {
+    let options = bench.options;
     let mut docker_many = Vec::new();
     let mut orch_many = Vec::new();
     let mut docker_one = Vec::new();
@@ -79,25 +87,22 @@ pub async fn run(options: &Options) -> Result<Vec<StartRow>, BenchError> {
 struct StartBench<'o> {
     options: &'o Options,
     cluster: ClusterClient,
+    interrupt: Interrupt,
 }
 
 impl StartBench<'_> {
     async fn docker_many(&self) -> Result<f64, BenchError> {
         let begin = Instant::now();
-        let mut running = JoinSet::new();
-        let mut ids = Vec::new();
-        for _ in 0..self.options.containers {
-            if running.len() >= self.options.parallel.max(1) {
-                ids.extend(joined(running.join_next().await)?);
-            }
-            let image = self.options.image.clone();
-            running.spawn(async move { docker(&["run", "-d", &image, "sleep", "600"]).await });
-        }
-        while let Some(done) = running.join_next().await {
-            ids.extend(joined(Some(done))?);
-        }
+        let started = stream::iter(0..self.options.containers).map(|_| async {
+            self.interrupt.check()?;
+            docker(&["run", "-d", "--label", &JOB, &self.options.image, "sleep", "600"]).await
+        });
+        // All commands end before an error is returned, so that the removal finds their containers.
+        let started: Vec<_> =
+            started.buffer_unordered(self.options.parallel.max(1)).collect().await;
         let elapsed = millis(begin);
-        remove(&ids).await?;
+        started.into_iter().collect::<Result<Vec<_>, _>>()?;
+        remove_containers().await?;
         Ok(elapsed)
     }
 
@@ -122,18 +127,21 @@ impl StartBench<'_> {
     async fn docker_one(&self) -> Result<f64, BenchError> {
         let begin = Instant::now();
         let serve = format!("mkdir /www; echo up > /www/index.html; exec {HTTPD}");
-        let args = ["run", "-d", "-p", "127.0.0.1::8080", &self.options.image, "sh", "-c", &serve];
+        let image = &self.options.image;
+        let args =
+            ["run", "-d", "--label", &JOB, "-p", "127.0.0.1::8080", image, "sh", "-c", &serve];
         let id = docker(&args).await?;
         let port = docker(&["port", &id, "8080"]).await?;
         let url = format!("http://{}/", port.lines().next().unwrap_or_default());
         while self.cluster.http().get(&url).send().await.is_err() {
+            self.interrupt.check()?;
             if begin.elapsed() > WAIT_TIMEOUT {
                 return Err(BenchError::Timeout("docker run".to_owned(), WAIT_TIMEOUT.as_secs()));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         let elapsed = millis(begin);
-        remove(&[id]).await?;
+        remove_containers().await?;
         Ok(elapsed)
     }
 
@@ -163,6 +171,7 @@ impl StartBench<'_> {
     ) -> Result<(), BenchError> {
         let begin = Instant::now();
         loop {
+            self.interrupt.check()?;
             let rows = self.cluster.replicas(&JOB).await?;
             let there = rows.iter().filter(|&row| condition(row));
             if there.count() == count {
@@ -178,18 +187,12 @@ impl StartBench<'_> {
 
 const HTTPD: &str = "httpd -f -p 8080 -h /www";
 
-fn joined(
-    done: Option<Result<Result<String, BenchError>, tokio::task::JoinError>>,
-) -> Result<Option<String>, BenchError> {
-    match done {
-        None => Ok(None),
-        Some(Ok(result)) => result.map(Some),
-        Some(Err(error)) => Err(BenchError::Api(error.to_string())),
+/// Removes those that `docker run` has created.
+async fn remove_containers() -> Result<(), BenchError> {
+    let ids = docker(&["ps", "--all", "--quiet", "--filter", &format!("label={}", *JOB)]).await?;
+    if ids.is_empty() {
+        return Ok(());
     }
-}
-
-async fn remove(ids: &[String]) -> Result<(), BenchError> {
-    let mut args = vec!["rm", "-f"];
-    args.extend(ids.iter().map(String::as_str));
+    let args: Vec<_> = ["rm", "-f"].into_iter().chain(ids.lines()).collect();
     docker(&args).await.map(drop)
 }

@@ -9,6 +9,7 @@ use serde_json::{Map, json};
 
 use super::cluster::{ClusterClient, WAIT_TIMEOUT};
 use super::error::BenchError;
+use super::interrupt::Interrupt;
 use crate::config::{BenchApi, BenchContext};
 use crate::tables::{Outcome, list};
 use crate::view::run::RunState;
@@ -36,14 +37,22 @@ pub(super) struct StepTimes {
     p99_ms: u64,
 }
 
-/// Runs the benchmark and removes what it created.
+/// Runs the benchmark and removes what it created, also after a failure or a signal.
 pub(super) async fn run(options: &Options) -> Result<Vec<StepTimes>, BenchError> {
     let cluster = ClusterClient::new(&options.api)?;
+    let interrupt = Interrupt::default();
+    interrupt.run(&JOB, measure(&cluster, options, &interrupt), cluster.purge(&JOB)).await
+}
+
+async fn measure(
+    cluster: &ClusterClient,
+    options: &Options,
+    interrupt: &Interrupt,
+) -> Result<Vec<StepTimes>, BenchError> {
     let mut rows = Vec::new();
     for (container, warm) in [("cold", false), ("warm", true)] {
-        let times = chain(&cluster, options, warm).await;
+        let mut times = chain(cluster, options, warm, interrupt).await?;
         cluster.purge(&JOB).await?;
-        let mut times = times?;
         times.sort_unstable();
         let at = |percent: usize| times.get(times.len() * percent / 100).copied().unwrap_or(0);
         let steps = times.len();
@@ -64,6 +73,7 @@ async fn chain(
     cluster: &ClusterClient,
     options: &Options,
     warm: bool,
+    interrupt: &Interrupt,
 ) -> Result<Vec<u64>, BenchError> {
     let script = format!("sleep {}", options.length.as_secs_f64());
     let mut steps = Map::new();
@@ -78,6 +88,7 @@ async fn chain(
     let mut since = Instant::now();
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
+        interrupt.check()?;
         let status = cluster.run_status(&id).await?;
         let row = status.row;
         if row.state == RunState::Succeeded {

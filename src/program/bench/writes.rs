@@ -11,6 +11,7 @@ use tokio::task::JoinSet;
 
 use super::Spread;
 use super::error::BenchError;
+use super::interrupt::Interrupt;
 use crate::config::BenchApi;
 
 /// Number of different variables written.
@@ -50,27 +51,35 @@ pub struct WritesRow {
 /// One run's writes per second, median and 99th percentile.
 type RunResult = [f64; 3];
 
-/// Runs the benchmark, and removes its variables, also after a failure.
+/// Runs the benchmark, and removes its variables, also after a failure or a signal.
 ///
 /// # Errors
 /// A request failed.
 pub async fn run(servers: &[BenchApi], options: &Options) -> Result<Vec<WritesRow>, BenchError> {
-    let mut outcome = compare(servers, options).await;
-    for api in servers {
-        let removed = remove_variables(api).await;
-        outcome = outcome.and_then(|rows| removed.map(|()| rows));
-    }
-    outcome
+    let interrupt = Interrupt::default();
+    let remove = async {
+        let mut removed = Ok(());
+        for api in servers {
+            removed = removed.and(remove_variables(api).await);
+        }
+        removed
+    };
+    let name = format!("{}/ in the project bench", *PREFIX);
+    interrupt.run(&name, compare(servers, options, &interrupt), remove).await
 }
 
 /// The runs alternate between the servers.
-async fn compare(servers: &[BenchApi], options: &Options) -> Result<Vec<WritesRow>, BenchError> {
+async fn compare(
+    servers: &[BenchApi],
+    options: &Options,
+    interrupt: &Interrupt,
+) -> Result<Vec<WritesRow>, BenchError> {
     let mut rows: Vec<WritesRow> = Vec::new();
     for outstanding in &options.outstanding {
         let mut runs: Vec<Vec<RunResult>> = vec![Vec::new(); servers.len()];
         for _ in 0..options.runs {
             for (api, runs) in servers.iter().zip(&mut runs) {
-                runs.push(measure(api, options, *outstanding).await?);
+                runs.push(measure(api, options, *outstanding, interrupt).await?);
             }
         }
         let mut first = None;
@@ -117,6 +126,7 @@ async fn measure(
     api: &BenchApi,
     options: &Options,
     outstanding: usize,
+    interrupt: &Interrupt,
 ) -> Result<RunResult, BenchError> {
     let value = Arc::new(vec![0x5a_u8; options.value_bytes]);
     let mut clients = JoinSet::new();
@@ -125,9 +135,11 @@ async fn measure(
     for client in 0..outstanding {
         let api = api.clone();
         let value = value.clone();
+        let interrupt = interrupt.clone();
         clients.spawn(async move {
             let mut took = Vec::new();
             for i in client.. {
+                interrupt.check()?;
                 let begin = Instant::now();
                 if begin >= until {
                     break;
@@ -142,8 +154,7 @@ async fn measure(
         });
     }
     let mut took = Vec::new();
-    while let Some(client) = clients.join_next().await {
-        let client = client.map_err(|error| BenchError::Api(error.to_string()))?;
+    for client in clients.join_all().await {
         took.extend(client?);
     }
     let seconds = started.elapsed().as_secs_f64();

@@ -13,7 +13,7 @@ use self::hosts::{HOSTS, ImageCluster};
 use crate::config::{BenchContext, ImageBenchArgs};
 use crate::error::BenchError;
 use crate::figures::FigureRow;
-use crate::services::interrupted;
+use crate::interrupt::interrupted;
 use crate::tables::{Outcome, failed, figures};
 
 /// The programs that it needs, with their packages.

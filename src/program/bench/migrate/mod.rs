@@ -86,17 +86,22 @@ pub async fn run(options: &Options, say: &dyn Fn(&str)) -> Result<MigrateReport,
         return Ok(MigrateReport { facts, source: source.to_string(), rows });
     }
     say(&format!("creating {} znodes", options.nodes));
-    let filled = EnsembleTree::create(ensemble, options).await?;
+    let tree = EnsembleTree::connect(ensemble, options).await?;
+    let work = async {
+        tree.fill().await?;
+        measure(options, &source, async || tree.write(options).await, say).await
+    };
     let outcome = tokio::select! {
-        rows = measure(options, &source, async || filled.write(options).await, say) => rows,
-        _ = tokio::signal::ctrl_c() => Err(MigrateError::Interrupted),
+        rows = work => rows,
+        () = crate::interrupt::interrupted() => Err(MigrateError::Interrupted),
     };
     say("removing the znodes");
     // An error of the benchmark takes precedence over one of the cleanup.
-    let removed = filled.remove().await;
-    let rows = outcome?;
-    removed?;
-    Ok(MigrateReport { facts, source: source.to_string(), rows })
+    let removed = tree.remove().await;
+    if matches!(outcome, Ok(_) | Err(MigrateError::Interrupted)) {
+        removed?;
+    }
+    Ok(MigrateReport { facts, source: source.to_string(), rows: outcome? })
 }
 
 #[cfg(test)]

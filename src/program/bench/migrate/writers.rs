@@ -38,8 +38,8 @@ pub(super) struct EnsembleTree {
 }
 
 impl EnsembleTree {
-    /// Creates the znodes.
-    pub(super) async fn create(
+    /// Connects, and creates nothing yet.
+    pub(super) async fn connect(
         ensemble: &Ensemble,
         options: &Options,
     ) -> Result<Self, MigrateError> {
@@ -48,18 +48,11 @@ impl EnsembleTree {
         let (client, _) = Client::connect(ensemble, reach).await?;
         let top = format!("/orch-bench-{:016x}", crate::clock::random());
         let nodes = Arc::new(TreeLayout::new(top, options.nodes, options.value_bytes));
-        let filled = Self { client, ensemble: ensemble.clone(), nodes };
-        match filled.fill().await {
-            Ok(()) => Ok(filled),
-            Err(error) => {
-                // The first error is reported, not one of the cleanup.
-                let _ = filled.remove().await;
-                Err(error.into())
-            }
-        }
+        Ok(Self { client, ensemble: ensemble.clone(), nodes })
     }
 
-    async fn fill(&self) -> Result<(), ClientError> {
+    /// Creates the znodes.
+    pub(super) async fn fill(&self) -> Result<(), ClientError> {
         let create = async |path: String, data: &[u8]| {
             self.client
                 .create(&path, data, vec![Acl::open()], ZnodeMode::Persistent)

@@ -102,7 +102,7 @@ fn with_servers(
     let samples = runtime.block_on(async {
         tokio::select! {
             samples = measure => samples,
-            _ = tokio::signal::ctrl_c() => Err(BenchError::Interrupted),
+            () = crate::interrupt::interrupted() => Err(BenchError::Interrupted),
         }
     });
     runtime.shutdown_timeout(std::time::Duration::from_secs(5));

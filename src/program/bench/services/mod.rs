@@ -16,10 +16,9 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use tokio::signal::unix::{SignalKind, signal};
-
 use super::engine::docker;
 use super::error::BenchError;
+use super::interrupt::interrupted;
 use super::machine_info::MachineInfo;
 use crate::config::BenchApi;
 use orch::Orch;
@@ -66,20 +65,10 @@ pub async fn run(options: &Options, say: &dyn Fn(&str)) -> Result<ServicesReport
         gone.push(swarm.remove().await);
     }
     gone.push(membership.release().await);
-    let rows = outcome?;
-    gone.into_iter().collect::<Result<(), _>>()?;
-    Ok(ServicesReport { facts, rows })
-}
-
-pub(crate) async fn interrupted() {
-    let interrupt = tokio::signal::ctrl_c();
-    match signal(SignalKind::terminate()) {
-        Ok(mut terminate) => tokio::select! {
-            _ = interrupt => {}
-            _ = terminate.recv() => {}
-        },
-        Err(_) => drop(interrupt.await),
+    if matches!(outcome, Ok(_) | Err(BenchError::Interrupted)) {
+        gone.into_iter().collect::<Result<(), _>>()?;
     }
+    Ok(ServicesReport { facts, rows: outcome? })
 }
 
 async fn rows(

@@ -15,7 +15,7 @@ use self::hosts::MoveCluster;
 use crate::config::{BenchContext, VolumeBenchArgs, VolumePart};
 use crate::error::BenchError;
 use crate::figures::FigureRow;
-use crate::services::interrupted;
+use crate::interrupt::interrupted;
 use crate::tables::{Outcome, failed, figures};
 
 pub(crate) fn run(args: &VolumeBenchArgs, context: &BenchContext<'_>) -> Outcome {

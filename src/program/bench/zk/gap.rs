@@ -78,10 +78,13 @@ async fn measure(target: &BenchTarget, options: &Options) -> Result<GapRow, ZkEr
     client.create(&top, b"", vec![Acl::open()], ZnodeMode::Persistent).await.map_err(failed)?;
     let outcome = tokio::select! {
         row = write(target, options, &client, &top) => row,
-        _ = tokio::signal::ctrl_c() => Err(ZkError::Interrupted),
+        () = crate::interrupt::interrupted() => Err(ZkError::Interrupted),
     };
     let removed = remove(&client, &top, options.connections).await.map_err(failed);
-    outcome.and_then(|row| removed.map(|()| row))
+    if matches!(outcome, Ok(_) | Err(ZkError::Interrupted)) {
+        removed?;
+    }
+    outcome
 }
 
 async fn write(

@@ -67,14 +67,15 @@ pub async fn run(options: &Options, say: &dyn Fn(&str)) -> Result<ZkBenchReport,
     }
     let outcome = tokio::select! {
         rows = rows(options, &mut trees, say) => rows,
-        _ = tokio::signal::ctrl_c() => Err(ZkError::Interrupted),
+        () = crate::interrupt::interrupted() => Err(ZkError::Interrupted),
     };
+    let mut removed = Ok(());
     for tree in trees {
-        // An error of the benchmark takes precedence over one of the cleanup.
-        match (&outcome, tree.remove().await) {
-            (Ok(_), removed) => removed?,
-            (Err(_), _) => {}
-        }
+        removed = removed.and(tree.remove().await);
+    }
+    // An error of the benchmark takes precedence over one of the cleanup.
+    if matches!(outcome, Ok(_) | Err(ZkError::Interrupted)) {
+        removed?;
     }
     let rows = outcome?;
     Ok(ZkBenchReport { facts, servers, ratios: report::ratios(&rows), rows })
@@ -86,7 +87,10 @@ async fn rows(
     say: &dyn Fn(&str),
 ) -> Result<Vec<WorkloadRow>, ZkError> {
     for target in &options.targets {
-        trees.push(BenchTree::create(target, options.connections, options.value_bytes).await?);
+        trees.push(BenchTree::connect(target, options.connections).await?);
+    }
+    for tree in trees.iter() {
+        tree.fill(options.value_bytes).await?;
     }
     let mut rows = Vec::new();
     for workload in &options.workloads {

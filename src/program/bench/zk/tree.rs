@@ -48,38 +48,31 @@ pub(super) struct BenchTree {
 }
 
 impl BenchTree {
-    /// Creates the znodes.
-    pub(super) async fn create(
-        target: &BenchTarget,
-        connections: usize,
-        value_bytes: usize,
-    ) -> Result<Self, ZkError> {
+    /// Connects, and creates nothing yet.
+    pub(super) async fn connect(target: &BenchTarget, connections: usize) -> Result<Self, ZkError> {
         let failed = |error| ZkError::Client { label: target.label.clone(), error };
         let options = Options { connect_timeout: RETRY_TIMEOUT, ..Options::default() };
         let (client, _) = Client::connect(&target.ensemble, options).await.map_err(failed)?;
         let chroot = &target.ensemble.chroot;
-        let name = format!("/orch-bench-{:016x}", crate::clock::random());
+        let top = Arc::from(format!("{chroot}/orch-bench-{:016x}", crate::clock::random()));
+        Ok(Self { target: target.clone(), client, top, created: vec![0; connections] })
+    }
+
+    /// Creates the znodes.
+    pub(super) async fn fill(&self, value_bytes: usize) -> Result<(), ZkError> {
+        let failed = |error| ZkError::Client { label: self.target.label.clone(), error };
+        let name = &self.top[self.target.ensemble.chroot.len()..];
         let open = || vec![Acl::open()];
-        client.create(&name, b"", open(), ZnodeMode::Persistent).await.map_err(failed)?;
-        let top = Arc::from(format!("{chroot}{name}"));
-        let tree = Self { target: target.clone(), client, top, created: vec![0; connections] };
+        self.client.create(name, b"", open(), ZnodeMode::Persistent).await.map_err(failed)?;
         let value = vec![0x5a; value_bytes];
         let nodes = (0..NODES).map(|number| format!("{name}/n{number}"));
-        let parents = (0..connections).map(|number| format!("{name}/c{number}"));
+        let parents = (0..self.created.len()).map(|number| format!("{name}/c{number}"));
         let made = stream::iter(nodes.chain(parents)).map(|path| {
-            let client = &tree.client;
             let value = &value;
-            async move { client.create(&path, value, open(), ZnodeMode::Persistent).await }
+            async move { self.client.create(&path, value, open(), ZnodeMode::Persistent).await }
         });
-        match made.buffer_unordered(PARALLEL_REQUESTS).try_for_each(|_| async { Ok(()) }).await {
-            Ok(()) => Ok(tree),
-            Err(error) => {
-                let error = failed(error);
-                // The first error is reported, not one of the cleanup.
-                let _ = tree.remove().await;
-                Err(error)
-            }
-        }
+        let made = made.buffer_unordered(PARALLEL_REQUESTS);
+        made.try_for_each(|_| async { Ok(()) }).await.map_err(failed)
     }
 
     /// The paths for a connection.
