@@ -119,6 +119,115 @@ replace_tasks_with_volumes() {
   for name in "${with_volume[@]}"; do eventually matches "$(<"$name.rows")"$'.*\n1\n2\n.*' rows "$name"; done
 }
 
+# --- a volume that the old release has moved, and whose move back lasts through the upgrade ---
+
+node_of() { orch ps "$1" -o json | jq -r 'map(select(.state == "running") | .node) | join(" ")'; }
+last_move() { orch volume moves -o json | jq -er "max_by(.id).$1"; }
+
+start_move() {
+  service mover "$COUNT >>data/rows" 'replicas: 1' "${IMAGE[@]}" 'volumes: ["moved:/data"]' \
+    'placement: { prefer: [{ node.name == n1: 100 }] }' >mover.yaml
+  expect orch run mover.yaml
+  expect orch volume move moved --to n2
+  # At this rate, the file takes longer than the test.
+  expect orch exec mover -- sh -c 'head -c 200000000 /dev/urandom >data/large'
+  expect orch volume move moved --to n1 --bandwidth 64Ki --detach
+  move_id=$(last_move id)
+}
+
+check_move() {
+  eventually matches "$move_id" last_move id
+  eventually matches copying last_move status
+  eventually save_rows mover
+  eventually matches "$(<mover.rows)"$'\n.+' rows mover
+  eventually matches n2 node_of mover
+}
+
+finish_move() {
+  expect orch exec mover -- sh -c 'head -c 1000 /dev/urandom >data/large; md5sum data/large >data/sum'
+  eventually matches n1 node_of mover
+  expect matches "$move_id" last_move id
+  eventually matches "$(<mover.rows)"$'.*\n1\n2\n.*' rows mover
+  expect orch exec mover -- md5sum -c data/sum
+}
+
+# --- a backup that runs in each phase ---
+
+snapshots() { orch backup ls nightly -o json | jq -er 'sort_by(.at)[].id'; }
+
+start_backup() {
+  echo 'a password of this test' >password
+  eventually save_rows container
+  cp container.rows before-backup.rows
+  expect orch backup put nightly --to "n1:$HOSTS_DIR/targets/nightly" --password-file password --volume first
+  first_snapshot=$(snapshots)
+}
+
+check_backup() {
+  local count
+  count=$(snapshots | wc -l)
+  eventually orch backup run nightly
+  expect test "$(snapshots | wc -l)" -gt "$count"
+  expect grep -x "$first_snapshot" <(snapshots)
+}
+
+# restored_rows NAME [FLAG…]
+restored_rows() {
+  new_orch backup restore nightly first --as "$1" "${@:2}" >&2 && new_orch volume save "$1" "$1.tar.gz" >&2 &&
+    tar -xOf "$1.tar.gz" --wildcards '*rows'
+}
+
+finish_backup() {
+  expect matches "$(<before-backup.rows).*" restored_rows oldest --snapshot "$first_snapshot"
+  eventually save_rows container
+  expect new_orch backup run nightly
+  expect matches "$(<container.rows).*" restored_rows newest
+}
+
+# --- a Compose application, which the same file must not restart ---
+
+# write_compose RELEASE
+write_compose() {
+  local keys='image: busybox:1, pull_policy: never, stop_signal: SIGKILL'
+  cat >compose.yaml <<END
+name: shop
+services:
+  store: { $keys, command: httpd -f -h /data, volumes: ["orders:/data", /cache] }
+  migrate:
+    { $keys, command: "sh -c 'echo $1 >>/data/migrations'", volumes: ["orders:/data"], restart: "no" }
+  front:
+    { $keys, command: sleep 10000, environment: [RELEASE=$1],
+      depends_on: { store: { condition: service_started }, migrate: { condition: service_completed_successfully } } }
+volumes: { orders: {} }
+END
+}
+
+front_sees() { orch exec front -- sh -c 'echo $RELEASE $(wget -q -O - http://store/migrations)'; }
+
+start_compose() {
+  write_compose 1
+  expect orch run compose.yaml
+  expect orch exec store -- touch /cache/kept
+  record_tasks store front
+}
+
+check_compose() {
+  eventually orch run compose.yaml
+  eventually new_orch run compose.yaml
+  eventually matches '1( 1)+' front_sees
+}
+
+finish_compose() {
+  check_tasks
+  unset 'first_tasks[front]'
+  write_compose 2
+  expect new_orch run compose.yaml
+  expect matches '2( 1)+ 2' front_sees
+  expect new_orch release undo --yes
+  eventually matches '1( 1)+ 2( 1)?' front_sees
+  expect orch exec store -- test -e /cache/kept
+}
+
 # --- a new version on both nodes in each phase; from Git once there is a source ---
 
 start_deployments() {

@@ -20,7 +20,7 @@ from pathlib import Path
 import images
 
 ROOT = Path(__file__).resolve().parents[3]
-PAGE = (ROOT / "src/manual/tutorial.md").read_text()
+PAGE = "src/manual/tutorial.md"
 COMMANDS_MAX = 20
 TIMEOUT_SECONDS = 600
 END = "exit code of the command: "
@@ -36,10 +36,11 @@ def steps(text):
 
 
 def check_page():
-    count = sum(len(re.split(r"\|+|&&|;|[$<]\(|`", line)) for line, _ in steps(PAGE))
+    page = (ROOT / PAGE).read_text()
+    count = sum(len(re.split(r"\|+|&&|;|[$<]\(|`", line)) for line, _ in steps(page))
     assert 10 < count <= COMMANDS_MAX, f"the tutorial has {count} commands"
     for file in (ROOT / "config/examples/tutorial").glob("*.yaml"):
-        assert f"\n{file.read_text()}```" in PAGE, f"the page differs from {file}"
+        assert f"\n{file.read_text()}```" in page, f"the page differs from {file}"
 
 
 def has_line(printed, shown):
@@ -53,8 +54,11 @@ class Shell:
 
     def __init__(self, process):
         self.process = process
+        # The lines that `run` was given, with their exit codes.
+        self.codes = []
 
-    def run(self, line, fails=False):
+    def attempt(self, line):
+        """The exit code and the output."""
         print(f"# {line}", flush=True)
         print(f"{{ {line}; }} </dev/null 2>&1; echo {END}$?", file=self.process.stdin, flush=True)
         printed = ""
@@ -64,7 +68,12 @@ class Shell:
             print(more.partition(END)[0], end="", flush=True)
             printed += more
         printed, _, code = printed.partition(END)
-        assert (int(code) != 0) == fails, f"exit code {code}"
+        return int(code), printed
+
+    def run(self, line, fails=False):
+        code, printed = self.attempt(line)
+        assert (code != 0) == fails, f"exit code {code}"
+        self.codes.append((line, code))
         return printed
 
     def follow(self, commands):
@@ -92,9 +101,9 @@ def check_results(shell):
         assert permission in shell.run(f"{ann} {command}", fails=True)
 
 
-def prepare(directory, program, address):
+def prepare(tree, directory, program, address):
     """Makes the directory look like a built source tree, and returns the shells' environment."""
-    (directory / "config").symlink_to(ROOT / "config")
+    (directory / "config").symlink_to(tree / "config")
     (directory / "target/debug").mkdir(parents=True)
     (directory / "target/debug/orch").symlink_to(program)
     (directory / "sudo").write_text(SUDO)
@@ -128,7 +137,7 @@ def end(process):
         process.wait()
 
 
-def follow(directory, program, environment, cleanup):
+def follow(page, directory, program, environment, cleanup, ask):
     def bash(*arguments, **streams):
         process = subprocess.Popen(
             ["bash", "-o", "pipefail", *arguments],
@@ -141,7 +150,7 @@ def follow(directory, program, environment, cleanup):
         cleanup.callback(end, process)
         return process
 
-    parts = re.split("## Clean up|Ctrl-C in the first terminal", PAGE)
+    parts = re.split("## Clean up|Ctrl-C in the first terminal", page)
     ((start, [welcome]), *work), before_stop, after_stop = map(steps, parts)
     start = start.replace("target/debug/orch", str(program))
     # Only a terminal gets the welcome.
@@ -161,31 +170,39 @@ def follow(directory, program, environment, cleanup):
     try:
         shell.follow(work)
         check_results(shell)
+        ask(shell)
         shell.follow(before_stop)
         server.send_signal(signal.SIGINT)
         assert server.wait() == 0
         shell.follow(after_stop)
+        return shell.codes
     finally:
         end(server)
         for kind in ("container", "network", "volume"):
             remove(kind, f"orch.cluster={cluster:016x}")
 
 
-def main(program, address, client=None):
-    check_page()
+def run(tree, program, address, client, ask):
+    """Follows the page of a source tree, and calls `ask` with the shell before the clean-up."""
     volumes = images.output("docker", "volume", "ls", "-q").split()
     assert "notes-data" not in volumes, "the volume notes-data exists; finish the tutorial first"
     for number in (signal.SIGALRM, signal.SIGTERM):
         signal.signal(number, lambda *_: sys.exit("timed out"))
     signal.alarm(TIMEOUT_SECONDS)
     with tempfile.TemporaryDirectory(prefix="orch-tutorial-") as name, ExitStack() as cleanup:
+        cleanup.callback(signal.alarm, 0)
         # They must not be taken for the public images later.
         cleanup.callback(remove, "image", images.LABEL)
         with ThreadPoolExecutor() as pool:
             for made in [pool.submit(images.postgres), pool.submit(images.python)]:
                 made.result()
-        environment = prepare(Path(name), Path(client or program).resolve(), address)
-        follow(Path(name), Path(program).resolve(), environment, cleanup)
+        environment = prepare(tree, Path(name), client, address)
+        return follow((tree / PAGE).read_text(), Path(name), program, environment, cleanup, ask)
+
+
+def main(program, address, client=None):
+    check_page()
+    run(ROOT, Path(program).resolve(), address, Path(client or program).resolve(), lambda _: None)
 
 
 if __name__ == "__main__":
