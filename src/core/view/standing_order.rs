@@ -3,9 +3,9 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// A standing order, in a response. A standing order is a setting that keeps acting on behalf of
-/// its author. The author is the caller that wrote the setting. Examples are a scheduled backup, an
-/// alert receiver and a webhook.
+/// A standing order, in a response. A standing order is a setting that makes orch do something
+/// again and again, such as a scheduled backup, an alert receiver or a webhook. orch does this work
+/// on behalf of the order's author, who is the caller that wrote the setting.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StandingOrderRow {
     /// The order's kind and name, in words.
@@ -15,8 +15,8 @@ pub struct StandingOrderRow {
     /// The caller that wrote the setting; null if the setting was written before orch 0.5.0, or was
     /// written without a token.
     pub author: Option<String>,
-    /// The access that the author has lost since writing the setting, in words; null if there is no
-    /// such loss.
+    /// A text that says which access rights the author has lost since writing the setting. Null if
+    /// the author has lost none.
     pub loss: Option<String>,
     /// Whether the order is suspended because its author has lost access.
     pub suspended: bool,

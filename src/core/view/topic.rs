@@ -26,12 +26,12 @@ pub struct TopicRow {
     pub bytes: u64,
     /// The configured limit for the size of the stored messages, in bytes.
     pub size: u64,
-    /// The size at which the topic starts to refuse messages. Present only if a quota or a
-    /// cluster-wide limit is stricter than the topic's own size limit. Shown only to the project
-    /// that owns the topic.
+    /// A lower size limit that applies instead of the topic's configured size. The lower limit
+    /// comes from the project's quota, or from the cluster-wide limit for messages. Present only if
+    /// there is such a lower limit, and only for the project that owns the topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<TopicBound>,
-    /// The age at which messages expire; none: never.
+    /// The age at which messages expire; null if messages never expire.
     pub keep: Option<String>,
     /// The behaviour of a full topic: `reject` or `drop-oldest`.
     pub on_full: String,
@@ -42,18 +42,19 @@ pub struct TopicRow {
     pub retention: String,
     /// The sequence number that the topic gave to its most recently stored message.
     pub last_seq: u64,
-    /// The number of messages that expired or were dropped before a subscription had acknowledged
-    /// them.
+    /// The number of messages that the topic removed although a subscription had not acknowledged
+    /// them yet. This happens, for example, when a message expires.
     pub dropped: u64,
-    /// The number of attempts to publish a message that were refused, or whose outcome is unknown.
+    /// The number of failed attempts to publish a message. An attempt counts as failed if it was
+    /// refused, or if it is not known whether the message was stored.
     #[serde(default)]
     pub refused: u64,
     /// A description of the last refused attempt to publish a message: its time, publisher and
     /// reason.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_refusal: Option<String>,
-    /// The number of messages that were not stored because they matched no subscription; only for a
-    /// topic that is set to discard such messages (the retention policy `interest`).
+    /// The number of published messages that the topic discarded because they matched no
+    /// subscription. A topic discards such messages only if its setting `retention` is `interest`.
     #[serde(default)]
     pub skipped: u64,
     /// The rights that other projects have on the topic, by project: `publish`, `subscribe` or
@@ -71,8 +72,10 @@ pub struct TopicRow {
 pub struct TopicBound {
     /// The size in bytes that the topic's stored messages can reach.
     pub bytes: u64,
-    /// Which other limit restricts the topic, in words: `the project's quota` or
-    /// `the project's part of the cluster's limit`.
+    /// A text that says where this limit comes from. `the project's quota`: the quota of the
+    /// project that owns the topic. `the project's part of the cluster's limit`: the cluster has
+    /// one limit for the messages of all projects, and this project may use only a part of that
+    /// amount.
     pub set_by: String,
 }
 
@@ -84,12 +87,13 @@ pub struct MessageLimitRow {
     pub size: u64,
     /// The bytes that all projects use.
     pub used: u64,
-    /// The threshold, in bytes of stored messages, at which the cluster counts as nearly full.
-    /// While the cluster is nearly full, a project can add messages only if the project uses less
-    /// than its allowance (the field `share`).
+    /// The cluster counts as nearly full once all projects together store this many bytes of
+    /// messages. The remaining space is a reserve, which is divided equally among the projects.
+    /// From then on, a project can add messages only if it stores less than its part of the
+    /// reserve.
     pub nearly_full: u64,
-    /// The bytes of messages that each project may store even when the cluster-wide limit is nearly
-    /// reached.
+    /// The number of bytes that is reserved for each project's messages. When the cluster is close
+    /// to its limit, a project can add messages only while it stores fewer bytes than this.
     pub share: u64,
 }
 
@@ -118,8 +122,8 @@ pub struct SubscriptionRow {
     pub filters: Vec<String>,
     /// The time that a consumer has to acknowledge a delivery.
     pub ack_wait: String,
-    /// How many times a message is delivered before it is set aside as a dead letter; null if there
-    /// is no limit.
+    /// The maximum number of attempts to deliver one message. If all attempts fail, the message
+    /// becomes a dead letter. Null if there is no limit.
     pub max_deliver: Option<u32>,
     /// The number of messages that are not acknowledged yet. Dead letters are not counted.
     pub backlog: u64,
@@ -132,10 +136,9 @@ pub struct SubscriptionRow {
     pub acked: u64,
     /// The number of dead letters.
     pub dead: u64,
-    /// The age in seconds of the oldest message that is ready for delivery, or was delivered and is
-    /// not acknowledged yet; 0 if there is no such message. The age counts from when the message
-    /// was published, or from the end of the delay that its publisher asked for. Messages that are
-    /// currently delayed and dead letters do not count.
+    /// The age of the oldest unacknowledged message, in seconds; 0 if there is none. Dead letters
+    /// are ignored, and so are messages whose delivery is currently postponed. If the publisher
+    /// asked for a delay, the message's age counts from the end of that delay.
     pub oldest_seconds: u64,
 }
 
@@ -184,8 +187,8 @@ pub struct SubscriptionSettings {
     pub filters: Option<Vec<String>>,
     /// The time that a consumer has to acknowledge a delivery [default: 30s].
     pub ack_wait: Option<String>,
-    /// How many times a message is delivered without success before it is set aside as a dead
-    /// letter [default: 5].
+    /// The maximum number of attempts to deliver one message. If all attempts fail, the message is
+    /// set aside, and is then called a dead letter [default: 5].
     pub max_deliver: Option<u32>,
 }
 
@@ -198,8 +201,8 @@ pub struct NewMessage {
     /// The message's body in Base64, for binary data. Use this instead of the text field `body`.
     pub body_base64: Option<String>,
     /// The message's subject. A subject is the address to which a message is published, as in NATS,
-    /// for example `orders.new`. It must be one of the subjects that the topic is set to store
-    /// [default: the topic's first subject].
+    /// for example `orders.new`. Each topic has a list of the subjects that it accepts, and the
+    /// message's subject must match that list [default: the first subject in the list].
     pub subject: Option<String>,
     /// The ordering key: messages with the same key are delivered one at a time, in order.
     pub key: Option<String>,
@@ -232,8 +235,8 @@ pub struct PublishRow {
 }
 
 /// A message of a topic, in a response. A topic is a message queue. Handing the message to a
-/// consumer is called a delivery. If no consumer processes the message, the message is set aside,
-/// and is then called a dead letter.
+/// consumer is called a delivery. A dead letter is a message that was set aside because its
+/// deliveries failed.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct MessageRow {
     /// The message's sequence number.
@@ -332,8 +335,8 @@ pub struct SettleRequest {
 }
 
 /// A request to deliver a subscription's dead letters again. A subscription is a named reader of a
-/// topic, and a topic is a message queue. A dead letter is a message that was set aside because no
-/// consumer processed it.
+/// topic, and a topic is a message queue. A dead letter is a message that was set aside because its
+/// deliveries failed.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RedriveRequest {
@@ -370,9 +373,9 @@ pub struct TopicSocketRequest {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct SubscriptionQuery {
-    /// The project on whose behalf the request is made. The default is the topic's project, if the
-    /// caller's token permits the request in that project. Otherwise the default is the token's own
-    /// project.
+    /// The project on whose behalf the caller makes the request. This can differ from the project
+    /// that owns the topic. The default is the topic's project, if the caller has permission for
+    /// the request there. Otherwise the default is the project of the caller's token.
     pub project: Option<String>,
     /// The subscription's name, within the project on whose behalf the request is made.
     pub subscription: Option<String>,
@@ -384,14 +387,15 @@ pub struct SubscriptionQuery {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ReadMessages {
-    /// The project on whose behalf the request is made. The default is the topic's project, if the
-    /// caller's token permits the request in that project. Otherwise the default is the token's own
-    /// project.
+    /// The project on whose behalf the caller makes the request. This can differ from the project
+    /// that owns the topic. The default is the topic's project, if the caller has permission for
+    /// the request there. Otherwise the default is the project of the caller's token.
     pub project: Option<String>,
     /// The sequence number of the first message to read [default: the oldest].
     pub from: Option<u64>,
-    /// Reads only the end of the topic: reading starts this many sequence numbers before the end.
-    /// Use this instead of giving the first sequence number in `from`.
+    /// Reads only the newest messages. For example, 10 reads the messages with the topic's last 10
+    /// sequence numbers. Use this instead of the parameter `from`, which names the first message to
+    /// read.
     pub last: Option<u64>,
     /// How long to wait for the first message [default: 0s].
     pub wait: Option<String>,
@@ -399,14 +403,14 @@ pub struct ReadMessages {
 
 /// Parameters of a request to read a subscription's dead letters. A subscription is a named reader
 /// of a topic, and a topic is a message queue. A dead letter is a message that was set aside
-/// because no consumer processed it.
+/// because its deliveries failed.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ReadDeadLetters {
-    /// The project on whose behalf the request is made. The default is the topic's project, if the
-    /// caller's token permits the request in that project. Otherwise the default is the token's own
-    /// project.
+    /// The project on whose behalf the caller makes the request. This can differ from the project
+    /// that owns the topic. The default is the topic's project, if the caller has permission for
+    /// the request there. Otherwise the default is the project of the caller's token.
     pub project: Option<String>,
     /// The subscription's name, within the project on whose behalf the request is made.
     pub subscription: Option<String>,

@@ -17,10 +17,12 @@ pub struct UsageReply {
     pub allocations: Vec<AllocationUse>,
     /// Number of further allocations that are not listed.
     pub more: u64,
-    /// The past time that the usage is shown for; absent if the latest usage is shown.
+    /// The time of the usage data, if the request asked for a time in the past. Absent if the
+    /// response has the latest data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<Time>,
-    /// If usage was requested for a past time, the reasons why some of the data is missing.
+    /// The reasons why some of the usage data is missing. Only for a request that asks for a time
+    /// in the past.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub gaps: Vec<String>,
 }
@@ -30,7 +32,8 @@ pub struct UsageReply {
 pub struct ServicesReply {
     /// Ports of services, the busiest first.
     pub services: Vec<ServiceUse>,
-    /// The past time that the traffic is shown for; absent if the latest traffic is shown.
+    /// The time of the traffic data, if the request asked for a time in the past. Absent if the
+    /// response has the latest data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<Time>,
     /// The reasons why some of the traffic data is missing.
@@ -53,7 +56,7 @@ pub struct ServiceUse {
     pub errors: f64,
     /// The number of times per second that proxies retried on another replica of the service.
     pub retries: f64,
-    /// Requests and TCP connections in flight.
+    /// The number of requests that are in progress, plus the number of open TCP connections.
     pub active: u64,
     /// The median time until a response began, in seconds; absent if there were no responses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -116,7 +119,7 @@ pub struct AllocationUse {
     pub cpu: f64,
     /// Reserved cores.
     pub cpu_reserved: f64,
-    /// Memory in bytes, without page cache that the kernel can drop.
+    /// The memory in use, in bytes. Page cache is not counted if the kernel can free it.
     pub memory: u64,
     /// Memory limit in bytes; 0: no limit.
     pub memory_limit: u64,

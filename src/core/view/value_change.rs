@@ -33,9 +33,9 @@ pub struct ValueDeployment {
     /// Whether this request started the deployment. If false, the deployment was started by an
     /// earlier change of a secret or variable, and is still in progress or has failed.
     pub restarted: bool,
-    /// Whether the deployment is blocked by another job that this job depends on. The new version
-    /// can't start until that other job is fixed. Meanwhile, this job's running replicas are not
-    /// restarted.
+    /// Whether the deployment is blocked because this job depends on another job, and that other
+    /// job has a problem. The new version can't start until the problem is fixed. Meanwhile, this
+    /// job's replicas are not restarted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub blocked: bool,
 }

@@ -20,8 +20,9 @@ pub struct VariableRow {
     pub path: String,
     /// The size of the variable's value in bytes.
     pub size: u64,
-    /// The index of the variable's last write. Pass it as `?if_index=` to write only if the
-    /// variable has not changed since.
+    /// The position of the variable's last write in the cluster's Raft log. Pass this number as
+    /// `?if_index=` in a later write. That write then succeeds only if the variable has not changed
+    /// in the meantime.
     pub modified_index: u64,
     /// The time when the variable was last written.
     pub modified_at: Time,
@@ -31,8 +32,8 @@ pub struct VariableRow {
     /// Whether the variable's value is JSON.
     #[serde(default)]
     pub json: bool,
-    /// Whether the variable is locked. Projects inherit the cluster's variables, and jobs inherit
-    /// their project's variables. They can't override a locked variable.
+    /// Whether the variable is locked, which prevents overriding. Normally, a project can override
+    /// a variable of the cluster, and a job can override a variable that it inherits.
     #[serde(default)]
     pub locked: bool,
 }
@@ -41,11 +42,12 @@ pub struct VariableRow {
 /// cluster stores under a path.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VariableWritten {
-    /// The index of this write. Pass it as `?if_index=` in the next write, to write only if the
-    /// variable has not changed since.
+    /// The position of this write in the cluster's Raft log. Pass this number as `?if_index=` in
+    /// the next write. That write then succeeds only if the variable has not changed in the
+    /// meantime.
     pub index: u64,
-    /// A warning if orch deploys the variable from a Git repository, and will therefore undo this
-    /// write.
+    /// A warning that this write will be undone. Present if orch keeps the variable in sync with a
+    /// Git repository.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
     /// The deployments that bring the value to jobs; absent if there are none.
@@ -68,8 +70,8 @@ pub struct Revision {
     pub value: Option<String>,
     /// Whether the value is JSON.
     pub json: bool,
-    /// Whether the variable is locked. Projects inherit the cluster's variables, and jobs inherit
-    /// their project's variables. They can't override a locked variable.
+    /// Whether the variable is locked, which prevents overriding. Normally, a project can override
+    /// a variable of the cluster, and a job can override a variable that it inherits.
     pub locked: bool,
     /// The deployments that bring the value to jobs. Only in the response to rolling the variable
     /// back to an earlier value, and absent if there are none.
@@ -110,8 +112,8 @@ pub struct Source {
     /// The variable's value for the key.
     #[schema(value_type = Object)]
     pub value: Value,
-    /// Whether the variable is locked. Projects inherit the cluster's variables, and jobs inherit
-    /// their project's variables. They can't override a locked variable.
+    /// Whether the variable is locked, which prevents overriding. Normally, a project can override
+    /// a variable of the cluster, and a job can override a variable that it inherits.
     pub locked: bool,
     /// The variable's effect on the key's final value: `used`, `partly used`, `overridden` or
     /// `ignored`. `overridden`: a more specific layer sets the key. `ignored`: a more general layer

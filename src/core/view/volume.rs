@@ -22,15 +22,16 @@ pub struct VolumeRow {
     pub size: Option<u64>,
     /// The jobs that use the volume on this node, including stopped jobs.
     pub used_by: Vec<String>,
-    /// Whether the volume is in use. True if a container mounts the volume. Also true if a job
-    /// needs the volume now, unless that job is stopped.
+    /// Whether the volume is in use: either a container mounts the volume, or a job currently needs
+    /// the volume. Stopped jobs do not count.
     pub in_use: bool,
     /// Whether the runs of a scheduled job or of a workflow mount the volume. Stopped jobs and
     /// stopped workflows do not count.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub used_by_runs: bool,
-    /// A warning that removing the volume would delete a job's data. That job is not running now,
-    /// but would use the volume later.
+    /// A warning about how removing the volume from this node would affect a job's next run. The
+    /// run would start without the data, or could get older data from another node. Present only if
+    /// a job would be affected in this way.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub removal_warning: Option<String>,
     /// For an anonymous volume, the number of the replica that it belongs to.
@@ -43,8 +44,8 @@ pub struct VolumeRow {
     /// directory that the agent manages, not a volume of the container engine.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub process: bool,
-    /// What the cluster has recorded about the volume's data on this node; absent for anonymous
-    /// volumes and for those with a volume driver, which the cluster does not track.
+    /// The cluster's record of the volume's data on this node. Absent for anonymous volumes, and
+    /// for volumes that use a volume driver. The cluster keeps no record of these two kinds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub record: Option<CopyRecord>,
 }
@@ -84,14 +85,14 @@ pub struct CopyRecord {
     /// later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<CopyOriginRow>,
-    /// Whether this copy was lost, and has reappeared after the volume's jobs had continued without
-    /// the lost data. That can happen when a lost host returns. An operator then has to choose
-    /// which copy the jobs use, or remove this one.
+    /// Whether this copy was lost and has come back, for example because a lost host has returned.
+    /// True only if the volume's jobs have continued without this copy in the meantime. An operator
+    /// then has to choose which copy the jobs use, or remove this copy.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub returned: bool,
-    /// The volume's most recent former copies, newest first. A former copy was moved away or lost.
-    /// If one page of the list of volumes has several copies of this volume, only the first of them
-    /// has this field.
+    /// The copies that the volume used to have, and that were moved away or lost. Only the most
+    /// recent ones are listed, newest first. To avoid repetition, each page of a response has this
+    /// list only once per volume, with the volume's first copy on that page.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_copies: Vec<FormerCopyRow>,
 }
@@ -121,7 +122,7 @@ pub struct FormerCopyRow {
     pub node: String,
     /// Why the volume no longer has the copy.
     pub status: FormerCopyState,
-    /// The time since which the volume no longer has the copy.
+    /// The time when the copy became a former copy.
     pub ended_at: Time,
     /// The size of the copy's files in bytes; absent if they were not measured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -195,7 +196,8 @@ open_enum! {
         Unreachable = "unreachable",
         /// The node that had the copy no longer has the data.
         Missing = "missing",
-        /// The copy is gone. The node now has a different volume of the same name.
+        /// The copy's data is gone. The node still has a volume of the same name, but that volume
+        /// is not the original one.
         Replaced = "replaced",
         /// The node that had the copy was removed from the cluster.
         NodeRemoved = "node_removed",
@@ -256,8 +258,8 @@ pub struct JobVolume {
     /// The time of the copy's last backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_backup_at: Option<Time>,
-    /// The volume's previous node, which still has the old copy. Present only if the volume was
-    /// moved from that node, and the job has not become ready since.
+    /// The node from which the volume was moved. The old copy is still on that node. Present only
+    /// after a move, and only until the job becomes ready on the new node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moved_from: Option<String>,
     /// The ID of the background operation that is recovering this copy's missing data.
@@ -273,8 +275,8 @@ pub struct VolumeReset {
     pub name: String,
     /// The nodes on which the volume's data was lost. The jobs no longer wait for that data.
     pub nodes: Vec<String>,
-    /// A warning that the jobs may get other existing data of this volume, instead of an empty
-    /// volume.
+    /// A warning that the jobs may not start with an empty volume. Present if a node still has a
+    /// volume of this name, whose files the jobs may get. The warning names that node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
@@ -298,8 +300,8 @@ pub struct UnansweredNode {
     pub node: String,
     /// The reason why the node did not answer.
     pub reason: String,
-    /// Whether this node is known to hold volumes that belong to jobs and match the request's
-    /// filters.
+    /// Whether the cluster's records show that the node has volumes that belong in this list. Only
+    /// volumes that jobs use are considered.
     pub has_data: bool,
 }
 
@@ -363,10 +365,11 @@ pub struct RemoveVolume {
     /// both.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub process: bool,
-    /// Whether to respond with 202 as soon as the removal is recorded, instead of waiting until it
-    /// is done. Ignored if the volume's data is already gone. Also ignored until the cluster has
-    /// storage format 5. A cluster has that format once all its servers run release 0.5 or later.
-    /// Servers up to release 0.4.0 refuse this parameter with 400.
+    /// Whether to respond with status 202 as soon as the deletion is accepted, instead of waiting
+    /// until the volume is deleted. This parameter has no effect if the volume's data is already
+    /// gone. It works only once the cluster has storage format 5, which means that all servers run
+    /// release 0.5 or later. Servers of release 0.4.0 or older refuse the parameter with status
+    /// 400.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub detach: bool,
 }

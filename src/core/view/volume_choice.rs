@@ -16,15 +16,15 @@ pub struct UseVolume {
     /// both.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub process: bool,
-    /// Whether the jobs may start on the chosen node even if some of their other data stays behind
-    /// on another node. This concerns data in anonymous (unnamed) volumes, in host directories, and
-    /// in volumes with a volume driver.
+    /// Whether the jobs may start on the chosen node without some of their other data. Three kinds
+    /// of data can stay behind on another node: anonymous (unnamed) volumes, host directories, and
+    /// volumes that use a volume driver.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_empty: bool,
-    /// Which data to keep if the chosen node has two sets of data for the volume. That happens if
-    /// the volume was being moved back to this node, and the cluster has lost the record of how the
-    /// move ended. The node then has both its old, outdated data and the moved data. In that case,
-    /// this field is required.
+    /// Which data to keep after a move with an unknown result. Required only in this case: the
+    /// volume was being moved back to the chosen node, and the cluster has lost the record of how
+    /// that move ended. The node then has two versions of the volume: the outdated data from
+    /// before, and the data that the move has brought.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_move: Option<LostMoveEnd>,
     /// Whether to only check the request and return what it would do, without changing anything.
@@ -61,8 +61,8 @@ pub struct VolumeChoice {
     pub jobs: Vec<String>,
     /// Whether a copy that was not chosen has, or may have, newer writes than the chosen copy.
     pub leaves_newer_writes: bool,
-    /// Warnings about the choice. For example, the jobs don't get some data, or a lost node may
-    /// still be running the jobs.
+    /// Warnings about the consequences of the choice. For example, a warning can say that the jobs
+    /// will start without some of their data, or that the jobs may still be running on a lost node.
     pub warnings: Vec<String>,
 }
 

@@ -23,13 +23,13 @@ pub struct MoveRequest {
     /// The bandwidth limit in bytes a second, for example `20Mi` [default: no limit].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bandwidth: Option<String>,
-    /// Whether the move writes directly over outdated data on the new node. An earlier move of the
-    /// same volumes may have left such data there. That saves the disk space for a second copy, but
-    /// the outdated data is lost if the move fails.
+    /// Whether to overwrite an outdated copy of the volume on the new node. Such a copy exists if
+    /// the volume was moved away from that node earlier. If true, the node needs no disk space for
+    /// a second copy, but the outdated copy is lost if this move fails.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub overwrite: bool,
-    /// Whether to change nothing, and only check that the move is possible, measure the volumes,
-    /// and estimate how long their jobs would be stopped.
+    /// Whether to only plan the move, without changing anything. A dry run checks that the move is
+    /// possible, measures the volumes, and estimates the downtime of the jobs.
     #[serde(default)]
     pub dry_run: bool,
 }
@@ -121,8 +121,8 @@ pub struct VolumeMoveRow {
     pub pass: u32,
     /// The total size of the volumes in bytes; 0 before the first pass.
     pub size: u64,
-    /// The progress of the current pass: the number of bytes that have been compared between the
-    /// old and the new node.
+    /// The progress of the current pass, in bytes. Each pass compares the data on the old node with
+    /// the data on the new node. This is the amount that the pass has compared so far.
     pub compared: u64,
     /// Bytes that all passes have sent.
     pub sent: u64,
@@ -161,15 +161,16 @@ open_enum! {
 /// to another node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DrainVolume {
-    /// The volume's name in the container engine. Some unnamed (anonymous) volumes are deleted
-    /// together with their container. Such a volume appears as `REPLICA:PATH`, where `PATH` is the
-    /// mount path. The name `(anonymous)` stands for all unnamed volumes that the drain has not
-    /// examined yet.
+    /// The volume's name in the container engine, such as Docker. Two special forms are used for
+    /// anonymous (unnamed) volumes. The form `REPLICA:PATH` gives the replica and the mount path of
+    /// a volume that is deleted when its container is deleted. The text `(anonymous)` is a
+    /// placeholder for all anonymous volumes that the node's agent has not checked yet.
     pub name: String,
     /// The volume's project.
     pub project: String,
-    /// The node to which the volume moves. While the drain is still examining the volume, this is
-    /// the drained node itself. Absent if the volume can't move.
+    /// The node to which the volume moves; absent if the volume can't move. One entry can be a
+    /// placeholder for the unnamed volumes that the node's agent has not checked yet. In that
+    /// entry, this field has the name of the node that is being drained.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<String>,
     /// The volume's progress, or why it can't move.

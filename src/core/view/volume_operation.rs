@@ -93,7 +93,7 @@ pub struct InProgressRow {
     /// The state of the work: the same value as the field `status` of the move, the backup run or
     /// the operation.
     pub phase: String,
-    /// The share that is done, from 0 to 100; absent if it is not known.
+    /// The percentage of the work that is done, from 0 to 100; absent if it is not known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub percent: Option<u8>,
     /// The progress of the work, or what the work waits for, in words.
@@ -118,9 +118,9 @@ open_enum! {
 }
 
 open_enum! {
-    /// The error that a node's agent returned when it was asked to remove a volume, or to accept
-    /// uploaded files for a volume. If an API request waits for that work, the field `code` of the
-    /// error response has the same value.
+    /// A machine-readable code for an error from a node's agent. The agent failed to remove a
+    /// volume, or to accept uploaded files for a volume. If an API request was waiting for the
+    /// removal or upload, that request fails with the same code.
     OperationErrorCode {
         NotFound = "not_found",
         AgentRefused = "agent_refused",

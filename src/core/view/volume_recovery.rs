@@ -16,8 +16,8 @@ pub struct RecoverVolumes {
     /// plus any volumes that must share a node with this job's volumes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,
-    /// Whether to recover the missing volumes of all projects. The caller then needs the
-    /// permissions for a recovery in the whole cluster, not just in one project.
+    /// Whether to recover the missing volumes of all projects. If true, the caller's permission to
+    /// recover volumes must apply to the whole cluster.
     pub all_projects: bool,
     /// The node on which all volumes are recovered [default: for each volume, a node on which its
     /// jobs can run].
@@ -36,9 +36,10 @@ pub struct RecoverVolumes {
     /// than those in the list.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shown: Option<Vec<RecoveredVolume>>,
-    /// Whether to recover only the volumes that this request lists (in the field `shown`, copied
-    /// from a dry run), and ignore other missing volumes. Use this to split a large plan into
-    /// several requests. The field `batches` in the response to a dry run says how to split it.
+    /// Whether to limit the recovery to the volumes in this request's field `shown`. The caller
+    /// copies those volumes from the response to a dry run. Other missing volumes are ignored. Use
+    /// this to carry out a large plan in several requests. The dry run's field `batches` says how
+    /// many volumes to put in each request.
     pub only_shown: bool,
 }
 
@@ -48,15 +49,17 @@ pub struct RecoverVolumes {
 pub struct VolumeRecovery {
     /// The missing volumes.
     pub volumes: Vec<RecoveredVolume>,
-    /// One request can recover only a limited number of volumes, so the plan is split into batches.
-    /// This list has the number of volumes in each batch. The volumes with the status `planned`
-    /// fill the batches in order. If there are several batches, send one request for each: list the
-    /// batch's volumes in the request's field `shown`, and set `only_shown`. Wait for the
-    /// operations of one request to end before sending the next.
+    /// The sizes of the batches in which the volumes have to be recovered. One request can recover
+    /// only a limited number of volumes. For example, the sizes 20 and 5 mean two requests: one for
+    /// the first 20 volumes that have the status `planned`, and one for the next 5. In each
+    /// request, list the batch's volumes in the field `shown`, and set `only_shown` to true. Wait
+    /// until one batch's operations have ended before you send the next request.
     pub batches: Vec<usize>,
-    /// Whether the plan covers every missing volume. This does not mean that the recovery has
-    /// ended. False if a volume is left out, or if an unreadable backup repository may have further
-    /// volumes. Also false if the record of one of the plan's operations is not available.
+    /// Whether the plan covers every missing volume. True does not mean that the recovery has
+    /// ended. The value is false in three cases. First, the plan can't recover one of the volumes.
+    /// Second, a backup repository can't be read, so there may be missing volumes that the cluster
+    /// does not know about. Third, the plan refers to a background operation whose record is not
+    /// available.
     pub complete: bool,
     /// Warnings to read before starting the recovery.
     pub warnings: Vec<String>,
@@ -76,8 +79,9 @@ pub struct RecoveredVolume {
     pub project: String,
     /// The node on which the missing data used to be.
     pub from: String,
-    /// A node can have several copies of a volume, if each replica has a separate copy. The copies
-    /// on a node are numbered from 0. This is the number of the missing copy.
+    /// A number that identifies the missing copy among the volume's copies on the same node,
+    /// starting at 0. One node can have several copies of a volume if each replica has its own
+    /// copy.
     pub number: u32,
     /// What the plan does with the volume.
     pub status: RecoveredVolumeState,
@@ -90,8 +94,8 @@ pub struct RecoveredVolume {
     /// The ID of the backup snapshot from which the volume is recovered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot: Option<String>,
-    /// If the volume is recovered from an outdated copy that a move has left behind, the node that
-    /// has this copy.
+    /// The node that has the outdated copy from which the volume is recovered. An earlier move of
+    /// the volume left that copy behind. Only for a recovery from such a copy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy_on: Option<String>,
     /// The time at which the data to be recovered was saved. Later writes to the volume are lost.

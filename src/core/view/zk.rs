@@ -171,7 +171,8 @@ pub struct ZkSummary {
     pub waiting_sessions: u64,
     /// Number of ephemeral znodes.
     pub ephemerals: u64,
-    /// Number of container znodes and znodes with a TTL.
+    /// The number of znodes that can be deleted automatically because they have one of ZooKeeper's
+    /// types container or TTL.
     pub mortals: u64,
     /// The current position in the log of znode changes. Pass it as `?since=` when watching znodes,
     /// to get all later changes.
@@ -185,29 +186,32 @@ pub struct ZkSession {
     /// The session's ID, for example `0x1f`.
     pub id: String,
     /// The session's state. `waiting`: the session was imported from a ZooKeeper ensemble, and its
-    /// client has not reconnected to orch yet. `revoked`: restoring a snapshot of the cluster's
-    /// state has ended the session, and its client may not know that yet.
+    /// client has not reconnected to orch yet. `revoked`: the session was ended when a snapshot of
+    /// the cluster's state was restored, and the client may not know that yet.
     pub state: ZkSessionState,
     /// The session's timeout in milliseconds.
     pub timeout_ms: i32,
-    /// The time left for the client to reconnect, in milliseconds. The client gets at least this
-    /// long. Only for a session that was imported from a ZooKeeper ensemble, and whose client has
-    /// not reconnected to orch yet. The countdown starts again when the cluster gets a new leader.
+    /// The minimum time that the client still has to reconnect, in milliseconds. The actual time
+    /// can be longer: the countdown starts again when the cluster gets a new leader. Present only
+    /// if the session was imported from a ZooKeeper ensemble, and the client has not reconnected to
+    /// orch yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time_left_ms: Option<u64>,
     /// The number of the session's ephemeral znodes.
     pub ephemerals: u64,
-    /// The paths of the session's first ten ephemeral znodes; long paths are shortened. If
-    /// restoring a snapshot of the cluster's state has ended the session (the state `revoked`), the
-    /// parents of those znodes are listed instead. No ephemeral znode can be created below those
-    /// parents while the session has that state.
+    /// The paths of the session's first ten ephemeral znodes. Long paths are shortened. A session
+    /// in the state `revoked` is an exception. Such a session was ended when a snapshot of the
+    /// cluster's state was restored, but the client may still believe that it holds its locks. For
+    /// a revoked session, the list has the parent paths of the ephemeral znodes. Other clients
+    /// can't create ephemeral znodes under these parents yet.
     pub ephemeral_paths: Vec<String>,
 }
 
 open_enum! {
     /// The state of a ZooKeeper client's session. `waiting`: the session was imported from a
-    /// ZooKeeper ensemble, and its client has not reconnected to orch yet. `revoked`: restoring a
-    /// snapshot of the cluster's state has ended the session, and its client may not know that yet.
+    /// ZooKeeper ensemble, and its client has not reconnected to orch yet. `revoked`: the session
+    /// was ended when a snapshot of the cluster's state was restored, and the client may not know
+    /// that yet.
     ZkSessionState {
         Active = "active",
         /// The session was imported from a ZooKeeper ensemble, and the client has not reconnected
@@ -242,12 +246,14 @@ pub struct ZkClients {
     pub missing: Vec<ZkSession>,
 }
 
-/// A warning about orch's ZooKeeper service, in a response. An operator has to attend to either a
-/// migration from ZooKeeper or some client sessions.
+/// A warning that an operator has to act on, in a response. The warning is about orch's
+/// ZooKeeper-compatible service. It concerns either a migration from ZooKeeper to orch, or the
+/// sessions of ZooKeeper clients.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkWarning {
-    /// What the warning is about: `migration NAME`, or `revoked sessions` for sessions that were
-    /// ended by restoring a snapshot of the cluster's state.
+    /// What the warning is about. `migration NAME`: the migration with this name. `revoked
+    /// sessions`: the client sessions that were ended when a snapshot of the cluster's state was
+    /// restored.
     pub subject: String,
     /// The problem in words.
     pub sentence: String,
@@ -319,8 +325,9 @@ pub struct ZkImportRow {
     pub generation: u64,
     /// The number of cancelled cutover attempts.
     pub attempt: u64,
-    /// Whether orch still refuses ZooKeeper clients although the import has ended. That is the case
-    /// after a live migration was aborted.
+    /// Whether orch still refuses connections from ZooKeeper clients, although the import has
+    /// ended. orch refuses clients while a live migration is copying. If the migration is aborted,
+    /// orch keeps refusing them, because they would not find their data or their sessions in orch.
     pub keeps_closed: bool,
     /// Client ports of the source ensemble that were seen open.
     pub ports_seen: Vec<ZkPortSeen>,
@@ -333,9 +340,13 @@ pub struct ZkImportRow {
     pub zxid: String,
     /// The digest of the copy.
     pub digest: String,
-    /// The digest of the copy as ZooKeeper servers compute it if their character set is ASCII.
+    /// The copy's digest, computed with the character set ASCII. A ZooKeeper server's digest
+    /// depends on the server's character set. Use this value to compare the copy with a source that
+    /// uses ASCII.
     pub digest_ascii: String,
-    /// The digest of the copy as ZooKeeper servers compute it if their character set is ISO 8859-1.
+    /// The copy's digest, computed with the character set ISO 8859-1. A ZooKeeper server's digest
+    /// depends on the server's character set. Use this value to compare the copy with a source that
+    /// uses ISO 8859-1.
     #[serde(default)]
     pub digest_latin1: String,
     /// Number of znodes in the copy.
@@ -350,8 +361,8 @@ pub struct ZkImportRow {
     /// deletes them.
     #[serde(default)]
     pub orphans: u64,
-    /// The number of znodes whose ACL was already missing in the source. Only ZooKeeper's super
-    /// user can access such a znode until an ACL is set.
+    /// The number of copied znodes that have no known ACL, because the source itself had lost their
+    /// ACL. Until such a znode gets a new ACL, only ZooKeeper's super user can access the znode.
     #[serde(default)]
     pub unknown_acls: u64,
     /// Number of transactions applied to the copy.
@@ -364,11 +375,11 @@ pub struct ZkImportRow {
     /// The zxid of the first transaction after which the copy could not be verified against the
     /// source.
     pub unverified_since: Option<String>,
-    /// The zxid at which the copy was last verified by comparing it with a second, fresh copy of
-    /// the source.
+    /// The zxid at which the copy last passed a verification. The verification copies the source a
+    /// second time, and compares the two copies.
     pub compared_at: Option<String>,
-    /// The copy can be verified by comparing it with a second, fresh copy of the source. This is
-    /// the zxid at which such a comparison was requested; null once the comparison is done.
+    /// The zxid at which a verification of the copy was requested; null once the verification is
+    /// done. The verification copies the source a second time, and compares the two copies.
     pub compare_since: Option<String>,
     /// The newest known zxid of the source.
     pub source_zxid: String,
@@ -404,10 +415,12 @@ pub struct ZkImportRow {
 }
 
 open_enum! {
-    /// The phase of an import or a live migration of ZooKeeper data to orch. `following`: orch
-    /// applies the ensemble's new transactions as they happen. `cut_over`: the copied tree has
-    /// replaced the one that orch serves to clients. `stopped`: an operator has to solve a problem.
-    /// `finished`: clients stay on orch. `rolled_back`: clients have returned to the ensemble.
+    /// The phase of an import or a live migration of ZooKeeper data to orch. `following`: the data
+    /// has been copied from the ZooKeeper ensemble, and orch applies the ensemble's new
+    /// transactions as they happen. `cut_over`: orch now serves the copied data to ZooKeeper
+    /// clients. `stopped`: the import can't continue until an operator solves a problem.
+    /// `finished`: the migration is complete, and clients stay on orch. `rolled_back`: clients have
+    /// returned to the ensemble.
     MigrationPhase {
         Copying = "copying",
         CatchingUp = "catching_up",
@@ -451,8 +464,9 @@ pub enum ZkStep {
     },
     /// Discards what was copied so far, and starts a new copy.
     Anew {
-        /// The import's current `generation`. That counter increases whenever the import starts
-        /// over. The step is refused if the import has another value.
+        /// The value that the caller last read from the import's field `generation`. That field is
+        /// a counter, which increases whenever the import starts over. The request is refused if
+        /// the counter has changed since.
         generation: u64,
         /// The reason for starting over; may be empty.
         #[serde(default)]
@@ -460,8 +474,9 @@ pub enum ZkStep {
     },
     /// Reports that all of the source's data has been uploaded to the import.
     Copied {
-        /// The import's current `generation`. That counter increases whenever the import starts
-        /// over. The step is refused if the import has another value.
+        /// The value that the caller last read from the import's field `generation`. That field is
+        /// a counter, which increases whenever the import starts over. The request is refused if
+        /// the counter has changed since.
         generation: u64,
         /// The newest zxid that the copy certainly contains, for example `0x1f`.
         zxid: String,
@@ -469,12 +484,14 @@ pub enum ZkStep {
         /// some transactions that are newer than the zxid that this request reports.
         fuzzy: bool,
     },
-    /// Reports that the copy is consistent now. The source may have changed while it was being
-    /// read. All transactions from that time have now been sent. From here on, the checksums of the
-    /// copy and of the source must match.
+    /// Reports that the copy is now consistent. At first a copy can be inconsistent, because the
+    /// source can change while its znodes are being read. The caller sends this step after
+    /// uploading all transactions that happened during the reading. After this step, the copy's
+    /// checksum must match the source's checksum.
     Exact {
-        /// The import's current `generation`. That counter increases whenever the import starts
-        /// over. The step is refused if the import has another value.
+        /// The value that the caller last read from the import's field `generation`. That field is
+        /// a counter, which increases whenever the import starts over. The request is refused if
+        /// the counter has changed since.
         generation: u64,
     },
     /// Requests a verification of the copy. The copy is compared with a second, fresh copy of the
@@ -482,7 +499,8 @@ pub enum ZkStep {
     Compare,
     /// The cutover: the copy replaces the tree that clients see.
     CutOver {
-        /// The zxid that the copy's newest transaction must have, for example `0x1f`.
+        /// The expected zxid of the copy's newest transaction, for example `0x1f`. The cutover
+        /// happens only if the actual zxid is the same.
         at: String,
         /// The value of the import's field `attempt` that the caller last read. That field counts
         /// cancelled cutovers. The step applies only if no cutover has been cancelled since.
@@ -502,8 +520,9 @@ pub enum ZkStep {
         /// The machine that saw the ports open.
         from: String,
     },
-    /// Records settings of the source ensemble. Settings read from its servers and settings from
-    /// its `zoo.cfg` are kept as two sets. The request replaces one of these sets.
+    /// Records the configuration of the source ensemble. orch stores two sets of settings: the
+    /// settings that the ensemble's servers report, and the settings from the ensemble's file
+    /// `zoo.cfg`. One request replaces one of the two sets.
     SourceSettings {
         /// The values of the settings, by key.
         settings: BTreeMap<String, String>,
@@ -514,13 +533,14 @@ pub enum ZkStep {
     },
     /// Merges the copy, or a part of it, into the tree that clients see.
     Merge {
-        /// The import's current `generation`. That counter increases whenever the import starts
-        /// over. The step is refused if the import has another value.
+        /// The value that the caller last read from the import's field `generation`. That field is
+        /// a counter, which increases whenever the import starts over. The request is refused if
+        /// the counter has changed since.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         generation: Option<u64>,
-        /// The path at which the copied znodes are added, in the tree that orch serves to clients.
-        /// Missing parents are created. If the path is `/`, the root keeps its own data and ACL,
-        /// unless the whole copy is merged.
+        /// The target path of the merge, in the tree that orch serves to clients. The copied znodes
+        /// are added at this path, and missing parent znodes are created. If only a subtree of the
+        /// copy is merged into `/`, the existing root znode keeps its data and ACL.
         at: String,
         /// The path of the subtree of the copy that is merged.
         only: String,
@@ -538,12 +558,15 @@ pub enum ZkStep {
     Abort {
         /// The reason for aborting the import.
         reason: String,
-        /// The import's current `generation`. That counter increases whenever the import starts
-        /// over. The step is refused if the import has another value.
+        /// The value that the caller last read from the import's field `generation`. That field is
+        /// a counter, which increases whenever the import starts over. The request is refused if
+        /// the counter has changed since.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         generation: Option<u64>,
-        /// Whether orch starts to accept ZooKeeper clients. The clients then see orch's existing
-        /// tree, not the imported copy. This can also be requested after the import was aborted.
+        /// Whether orch accepts ZooKeeper clients after the abort. By default, orch keeps refusing
+        /// clients after a live migration is aborted. If true, clients can connect, and see the
+        /// tree that orch already had, not the imported copy. To accept clients later, send the
+        /// abort step again with this field set to true.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         open: bool,
     },

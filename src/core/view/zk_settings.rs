@@ -33,8 +33,8 @@ pub struct ZkServer {
 }
 
 /// The settings of an orch server's ZooKeeper endpoint, in a response. The endpoint is the port on
-/// which the server serves ZooKeeper clients. Each field corresponds to the server's flag `--zk-…`
-/// of the same name. Secrets are left out.
+/// which the server serves ZooKeeper clients. The settings come from the server's command-line
+/// flags that begin with `--zk-`. Secrets are left out.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct ZkSettings {
@@ -112,9 +112,9 @@ pub struct ZkSource {
     pub settings: BTreeMap<String, String>,
     /// The settings that the ensemble's servers reported when the migration started.
     pub observed: BTreeMap<String, String>,
-    /// The properties of the data that was copied from the ensemble, such as its session timeouts
-    /// and ACL schemes. Null until copying is complete, and again once clients have switched to
-    /// orch.
+    /// Facts about the data that was copied from the ensemble, such as its session timeouts and ACL
+    /// schemes. Null while the data is still being copied. Also null after the clients have
+    /// switched to orch.
     pub contents: Option<ZkContents>,
 }
 
@@ -130,8 +130,8 @@ pub struct ZkContents {
     pub longest_timeout_ms: Option<i32>,
     /// The path of the largest znode. A long path is shortened.
     pub largest_path: String,
-    /// The size in bytes of the request that a client would send to write the current data of the
-    /// largest znode. The maximum request size of orch's servers must be at least this large.
+    /// The size of the request that is needed to write the largest znode, in bytes. orch's servers
+    /// must accept requests of at least this size.
     pub largest_request: u64,
     /// The number of znodes with a TTL.
     pub ttl_nodes: u64,
