@@ -21,12 +21,13 @@ pub struct TokenRow {
     /// The permissions that the token has in addition to those of its role, for example `exec:job`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub allow: Vec<String>,
-    /// The token's roles in projects. Each key is a project whose list of members has this token's
-    /// name. The value is the token's role in that project.
+    /// The token's roles in projects. A project can list tokens by name as its members, and gives
+    /// each member a role. Each key is a project that lists this token. The value is the token's
+    /// role in that project.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub member_of: std::collections::BTreeMap<String, String>,
-    /// The roles that the token gets from role bindings, in addition to its own role. A binding
-    /// gives a role to a user, group, token or job.
+    /// The additional roles that the token gets from role bindings. A role binding is a separate
+    /// object that gives a role to a user, group, token or job.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub bindings: Vec<TokenBinding>,
     /// The time when the token was created.
@@ -135,7 +136,8 @@ pub struct AuthorityRow {
     pub signs: bool,
     /// The time when the authority was created.
     pub created_at: Time,
-    /// If a new authority has replaced this one, the time until which this one is still trusted.
+    /// The time when the cluster stops trusting this authority. Set only if a newer authority has
+    /// replaced this authority.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trusted_until: Option<Time>,
     /// The authority's certificate in PEM format.
@@ -165,9 +167,8 @@ pub struct Whoami {
     /// The only project where the caller's token is valid.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
-    /// The project to use when a command of the caller names no project. Normally, such a command
-    /// uses the project `default`. This field is present only if the caller has no access to
-    /// `default`.
+    /// The project that the caller's commands should use when they name no project. Present only if
+    /// the caller has no access to the project named `default`, which commands normally use.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default_project: Option<String>,
     /// All permissions of the caller, for example `read:job`.
@@ -184,8 +185,9 @@ pub struct Whoami {
     /// of the name to give a role to a group.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<String>,
-    /// The role bindings that apply to the caller, each in words. A role binding gives a role to a
-    /// user, group, token or job. An example is `deployer to group:sso/ops in project shop`.
+    /// The role bindings that apply to the caller. A role binding gives a role to a user, group,
+    /// token or job. Each entry is a text that names the role and who gets the role, for example
+    /// `deployer to group:sso/ops in project shop`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub bindings: Vec<String>,
     /// When the token expires.

@@ -17,7 +17,7 @@ pub struct ReadAccessLog {
     pub index: Option<u32>,
     /// Whether to keep the stream open and send new lines.
     pub follow: bool,
-    /// Return only this many of the last lines of each proxy's log [default: all].
+    /// The number of lines to return from the end of each proxy's log [default: all].
     pub tail: Option<u32>,
     /// Only lines since this time (RFC 3339).
     pub since: Option<String>,
@@ -37,9 +37,9 @@ pub struct ReadAccessLog {
     pub after: Option<String>,
 }
 
-/// One message of a stream of access logs. It has a log line, a notice or an error. If the client
-/// has set the parameter `follow`, a message can also have only a position. That position says how
-/// far a proxy's log has been read.
+/// One message of a stream of access logs. A message usually has a log line, a notice or an error.
+/// If the request has the parameter `follow`, some messages only report how far a proxy's log has
+/// been read.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub struct AccessLogLine {
     /// The time when the request ended.

@@ -26,12 +26,12 @@ pub struct AdoptRequest {
 pub struct AdoptTask {
     /// The task's ID, which the container has as the label `MESOS_TASK_ID`.
     pub task_id: String,
-    /// The host on which Mesos runs the task. It must be a node of orch, given by its node name,
-    /// address or host name.
+    /// The host on which Mesos runs the task. This host must also be a node of orch. Give the
+    /// node's name, address or host name.
     pub host: String,
-    /// The host ports that Mesos gave the task. List them in the same order as the ports in the job
-    /// file. The container may already publish one of the job's ports on the host. For such a port,
-    /// orch keeps the published host port, and ignores the number given here.
+    /// The host ports that Mesos gave the task. List the numbers in the same order as the ports in
+    /// the job file. If the container already publishes a port on the host, orch uses the published
+    /// port number instead of the number in this list.
     #[serde(default)]
     pub ports: Vec<u16>,
 }
@@ -44,7 +44,8 @@ pub struct AdoptReply {
     pub project: String,
     /// The job's name in its project.
     pub job: String,
-    /// The job's version; 0 if nothing was changed.
+    /// The version of the job that the request has created. It is 0 if the request changed nothing
+    /// in the cluster.
     pub version: u64,
     /// Containers that were adopted, or would be with `dry_run`.
     pub adopted: Vec<AdoptedTask>,

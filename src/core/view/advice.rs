@@ -20,9 +20,9 @@ pub struct AdviceQuery {
     /// How far back the measured resource usage of jobs is considered, from 5m to 30d
     /// [default: 8d].
     pub history: Option<String>,
-    /// A job gets advice only if its usage has been measured for at least this long. The default is
-    /// 1d, but never more than the parameter `history`, which sets how far back measurements are
-    /// read.
+    /// How long a job's usage must have been measured before the job gets advice. The default is
+    /// 1d. If the parameter `history` selects less than a day of measurements, the default is the
+    /// value of `history`.
     pub min_history: Option<String>,
 }
 
@@ -44,7 +44,7 @@ pub struct AdviceReport {
     /// The currency of the amounts of money, for example `EUR`.
     pub currency: String,
     /// The reasons why some measurements of resource usage are missing. While measurements are
-    /// missing, orch recommends no smaller reservations.
+    /// missing, orch does not advise reducing any reservation.
     pub gaps: Vec<String>,
 }
 
@@ -74,12 +74,12 @@ pub struct AdviceRow {
     pub recommended: Option<f64>,
     /// The number of 5-minute intervals for which usage was measured.
     pub windows: Option<u64>,
-    /// The number of measured 5-minute intervals in which a replica used more than the recommended
-    /// reservation.
+    /// How often a replica's past usage was higher than the reservation that is now recommended.
+    /// Usage is measured in intervals of 5 minutes, and this is the number of such intervals.
     pub exceeded: Option<u64>,
     /// The money that you would save in 30 days if you followed the advice, summed over all
-    /// replicas of the job. For an idle job, this is the money that you would save if you stopped
-    /// the job.
+    /// replicas of the job. If the finding is that the job does almost nothing, this is the money
+    /// that you would save by stopping the job.
     pub monthly_saving: Option<f64>,
     /// The predicted number of days until a limit is reached. Depending on the finding, that limit
     /// is the task's memory limit, the project's quota or the cluster's capacity.
@@ -88,12 +88,13 @@ pub struct AdviceRow {
 
 open_enum! {
     /// The kind of a finding in the advice on CPU and memory. `too_large`: a task reserves much
-    /// more than it uses. `too_small`: a task reserves less than it uses. `throttled`: the task's
-    /// CPU limit often slows it down. `oom_killed`: the task was killed at its memory limit.
-    /// `at_limit`: the task's memory is often close to the limit. `memory_growing`: the task's
-    /// memory will reach the limit. `idle`: a service does almost nothing. `quota_full`,
-    /// `cluster_full`: reservations will reach a project's quota or the cluster's capacity.
-    /// `too_little_history`: there are too few measurements for advice.
+    /// more than it uses. `too_small`: a task reserves less than it uses. `throttled`: the task is
+    /// often slowed down by its CPU limit. `oom_killed`: the task was killed because it reached its
+    /// memory limit. `at_limit`: the task's memory usage is often close to the limit.
+    /// `memory_growing`: the task's memory usage is growing, and will reach the limit. `idle`: a
+    /// service does almost nothing. `quota_full`, `cluster_full`: reservations will reach a
+    /// project's quota or the cluster's capacity. `too_little_history`: there are too few
+    /// measurements for advice.
     AdviceKind {
         TooLarge = "too_large",
         TooSmall = "too_small",
@@ -128,8 +129,9 @@ pub struct ResizeRequest {
     /// version is another one.
     pub if_version: u64,
     /// The creation time that you expect the job to have. The request is refused if the job was
-    /// created at another time. This detects that the job was deleted and created again, which
-    /// restarts its version numbers.
+    /// created at another time. This protects a job that was deleted and then created again under
+    /// the same name. The version alone can't identify such a job, because the new job's version
+    /// numbers start over.
     pub if_created_at: Option<Time>,
     /// The tasks that change.
     pub tasks: Vec<TaskResize>,
@@ -192,10 +194,10 @@ pub struct ComparedProject {
     /// The price of the CPU and memory that were reserved and not used. Null if no prices are set
     /// in the cluster's variable `orch/prices`.
     pub cost_wasted: Option<f64>,
-    /// The trend of the project's CPU usage: its change per week, in percent of the mean usage.
-    /// Null if fewer than 4 days were measured.
+    /// How much the project's CPU usage rises or falls per week, as a percentage of the project's
+    /// mean CPU usage. Null if fewer than 4 days were measured.
     pub cpu_trend_percent: Option<f64>,
-    /// The trend of the project's memory usage: its change per week, in percent of the mean usage.
-    /// Null if fewer than 4 days were measured.
+    /// How much the project's memory usage rises or falls per week, as a percentage of the
+    /// project's mean memory usage. Null if fewer than 4 days were measured.
     pub memory_trend_percent: Option<f64>,
 }

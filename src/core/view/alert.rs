@@ -11,7 +11,8 @@ use crate::query::ConsistencyChoice;
 use crate::time::Time;
 
 /// An alert, as the API returns it. Alerts are raised by orch's built-in rules, or by rules in
-/// Prometheus rule files. A test of a rule file against past metrics returns such rows too.
+/// Prometheus rule files. You can also test a rule file against past metrics. The test returns the
+/// alerts that would have fired, in this same format.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AlertRow {
     /// The name of the alert's rule.
@@ -20,14 +21,14 @@ pub struct AlertRow {
     pub project: Option<String>,
     /// The identifier of the alert within its project.
     pub fingerprint: String,
-    /// The alert's state. `resolved` occurs only in the result of testing a rule file against past
-    /// metrics.
+    /// The alert's state. A current alert is `pending` or `firing`. The state `resolved` appears
+    /// only when you test a rule file against past metrics.
     pub state: AlertState,
     /// The value of the alert's label `severity`, for example `warning`.
     pub severity: String,
-    /// A short text about the alert. It is taken from the annotation `summary`, `description` or
-    /// `message`, in this order of preference. Without these annotations, it lists the alert's
-    /// labels.
+    /// A short text about the alert. The text is the value of the alert's annotation `summary`, or
+    /// else `description`, or else `message`. If the alert has none of these annotations, the text
+    /// lists the alert's labels.
     pub summary: String,
     /// The alert's labels.
     pub labels: BTreeMap<String, String>,
@@ -43,8 +44,8 @@ pub struct AlertRow {
     pub active_since: Time,
     /// The time when the alert started to fire. Null while the alert is still pending.
     pub firing_since: Option<Time>,
-    /// Set only when a rule file is tested against past metrics. In such a test, this is the time
-    /// when the alert would have ended.
+    /// The time when the alert would have ended. Set only if the alert comes from a test of a rule
+    /// file against past metrics.
     pub resolved_at: Option<Time>,
     /// The ID of the silence that matches the alert, if there is one. A silence mutes the
     /// notifications of matching alerts for some time.
@@ -132,7 +133,8 @@ pub struct AlertRuleRow {
     pub labels: BTreeMap<String, String>,
     /// The rule's state.
     pub state: AlertRuleState,
-    /// The rule's health: `ok`, `err`, or `unknown` before its first evaluation.
+    /// Whether the rule can be evaluated. `ok`: the evaluation works. `err`: the evaluation fails.
+    /// `unknown`: the rule has not been evaluated yet.
     pub health: String,
     /// The reason why the evaluation of the rule fails. Empty if it does not fail.
     pub last_error: String,
@@ -148,8 +150,8 @@ open_enum! {
     AlertRuleState {
         /// The rule has no pending or firing alerts at present.
         Inactive = "inactive",
-        /// The rule has only pending alerts. Their condition is true, but has not yet been true for
-        /// long enough to fire.
+        /// The rule has only pending alerts. An alert is pending while the rule's condition is
+        /// true, but has not been true for long enough to make the alert fire.
         Pending = "pending",
         Firing = "firing",
         /// The rule records a metric series, and raises no alerts.
@@ -165,8 +167,8 @@ open_enum! {
 pub struct RuleFileReport {
     /// The file's name.
     pub file: String,
-    /// The project to which the file belongs. Null if the file belongs to the cluster. The rules of
-    /// such a file see the metrics of the whole cluster.
+    /// The project to which the file belongs. Null if the file belongs to the cluster instead of a
+    /// project. In that case, the file's rules can read the metrics of the whole cluster.
     pub project: Option<String>,
     /// The number of rules in the file.
     pub rules: u64,
@@ -191,8 +193,8 @@ pub struct ListAlerts {
     /// Only the alerts or rules of this project [default: those of all projects, and those of the
     /// cluster itself].
     pub project: Option<String>,
-    /// Only results for this name. It can be the name of a rule, or the name of a Prometheus rule
-    /// file.
+    /// The name of a rule or of a Prometheus rule file. Only the alerts or rules with this rule
+    /// name or file name are listed.
     pub name: Option<String>,
     /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,

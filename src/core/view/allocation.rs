@@ -56,9 +56,10 @@ pub struct AllocationRow {
     pub checks: Vec<CheckRow>,
     /// The container ID of the allocation's first task, or `pid:N` for a process.
     pub container_id: Option<String>,
-    /// The port numbers at which the allocation is reached, by the port's name in the job file.
-    /// Usually these are ports of the node. If the allocation is attached only to cluster networks
-    /// (overlay networks across nodes), the numbers are those of the ports inside the container.
+    /// The ports at which clients reach the allocation. Each key is a port's name in the job file,
+    /// and the value is the port number. Usually this is a port on the node. It is the port inside
+    /// the container if the allocation uses only cluster networks. A cluster network is an overlay
+    /// network that spans nodes.
     pub ports: BTreeMap<String, u16>,
     /// The node's address, at which the allocation's ports are published.
     pub address: Option<String>,
@@ -66,15 +67,15 @@ pub struct AllocationRow {
     /// nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network_address: Option<String>,
-    /// The addresses of those ports that are not reached at the node's address. Each key is a
-    /// port's name, and its value is the address at which that port is reached.
+    /// The address of each port that has an address other than the node's. Each key is a port's
+    /// name in the job file. The value is the address at which clients reach that port.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub port_addresses: BTreeMap<String, String>,
     /// The total restarts of all tasks of the allocation.
     pub restarts: u32,
-    /// How often the replica was restarted or rescheduled while it ran this version of the job. The
-    /// count includes the replica's earlier allocations. Absent if the count equals this
-    /// allocation's own number of restarts, or if this allocation has ended.
+    /// The replica's total number of restarts in this version of the job, counted over this
+    /// allocation and earlier ones. Rescheduling the replica also counts as a restart. Absent if
+    /// all of these restarts happened in this allocation. Also absent if this allocation has ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replica_restarts: Option<u32>,
     /// The latest start time among the allocation's tasks. Absent until all of the tasks have
@@ -250,11 +251,11 @@ pub struct NoteRow {
 }
 
 /// One entry in the response to a request for logs, sent as one line of `application/x-ndjson`.
-/// Usually it is a line of a task's output. It can also be a notice in the field `note`, or an
-/// error in the field `error`. If an allocation's output can't be read completely, the last entry
-/// for that allocation is an error. The servers keep a copy of the last lines of a log. If the log
-/// no longer exists, the response has those lines and then the error. Those lines have no timestamp
-/// or stream name.
+/// Usually the entry is a line of a task's output. Other entries have a notice in the field `note`,
+/// or an error in the field `error`. If an allocation's output can't be read completely, the last
+/// entry for that allocation is an error. If a log no longer exists, the response still has the
+/// log's last lines, because the servers keep a copy of them. These copied lines have no timestamp
+/// or stream name, and are followed by an error.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub struct LogLine {
     /// The line's timestamp: RFC 3339 with nanoseconds.
@@ -291,18 +292,18 @@ pub struct LogLine {
     /// The line's level, if it has one: `trace`, `debug`, `info`, `warn`, `error` or `fatal`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level: Option<String>,
-    /// Whether this is a context line. A context line does not match the search, and is sent only
-    /// because a nearby line matches. This occurs only if the request asked for context lines with
-    /// `before` or `after`.
+    /// Whether this line is sent only because it is near a line that matches the request's search.
+    /// The request asks for such surrounding lines with the parameter `before` or `after`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub context: bool,
-    /// Whether lines of the same task were skipped between the previous line and this one. This
-    /// occurs only if the request asked for context lines with `before` or `after`.
+    /// Whether a search of the log has skipped lines of this task directly before this line. Set
+    /// only if the request also asked for the lines around each match, with the parameter `before`
+    /// or `after`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub gap: bool,
-    /// Which lines are missing from an incomplete result. `earlier` means lines before the returned
-    /// ones, and `later` means lines after the returned ones. Present only in the notice that
-    /// reports the incomplete result.
+    /// Which part of the log was left out of the response. `earlier`: lines before the returned
+    /// lines were left out. `later`: lines after the returned lines were left out. Present only if
+    /// this entry is a notice that the response is incomplete.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub omitted: Option<String>,
     /// Whether the requested output no longer exists, so that repeating the request does not help.

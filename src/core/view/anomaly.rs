@@ -13,7 +13,8 @@ use crate::model::anomaly::{Anomaly, Signal};
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct AnomalyQuery {
-    /// Only this project. If absent: all projects, or `default` if `job` is given.
+    /// Only anomalies of this project. By default, all projects are included. But if the parameter
+    /// `job` names a job, the default is the project `default`.
     pub project: Option<String>,
     /// Only this job.
     pub job: Option<String>,
@@ -43,14 +44,14 @@ pub struct AnomalyRow {
     pub project: String,
     /// The job's name in its project.
     pub job: String,
-    /// The measurement: `cpu` (cores per replica), `memory` (bytes per replica), `requests`,
-    /// `errors` (both per second) or `latency` (seconds).
+    /// The metric that was outside its range: `cpu` (cores per replica), `memory` (bytes per
+    /// replica), `requests` (per second), `errors` (per second) or `latency` (seconds).
     pub signal: String,
-    /// The number of the replica whose metric differs from that of the other replicas. Absent if
-    /// the anomaly concerns the whole service, whose metric differs from its past values.
+    /// The number of the replica that behaves differently from the service's other replicas. Absent
+    /// if the anomaly concerns the whole service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replica: Option<u32>,
-    /// The value when the anomaly was detected.
+    /// The metric's measured value when the anomaly was detected.
     pub value: f64,
     /// The lowest value that was expected when the anomaly was detected.
     pub expected_low: f64,
@@ -58,9 +59,11 @@ pub struct AnomalyRow {
     pub expected_high: f64,
     /// Whether the measured value and the expected range are averages over an hour.
     pub hourly_average: bool,
-    /// The start of the first measurement outside the range.
+    /// The time when the anomaly began. This is the start of the first measured interval in which
+    /// the metric was outside its expected range.
     pub started_at: Time,
-    /// The end of the last measurement outside the range; absent while the anomaly is ongoing.
+    /// The time when the anomaly ended. This is the end of the last measured interval in which the
+    /// metric was outside its expected range. Absent while the anomaly is ongoing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended_at: Option<Time>,
     /// The anomaly as a sentence, for example

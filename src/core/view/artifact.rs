@@ -8,9 +8,10 @@ use super::query::ConsistencyChoice;
 /// The header of a downloaded archive with its SHA-256 checksum, in hexadecimal digits.
 pub const CHECKSUM_HEADER: &str = "orch-sha256";
 
-/// One entry in the list of the artifacts of a workflow's run. The entry has the artifacts of one
-/// step. Artifacts are the files that a step has stored. A step with a `matrix` runs once for each
-/// combination of values. Each combination is called a cell, and has its own set of artifacts.
+/// The files that one step has stored in one run of a workflow. Such files are called artifacts. A
+/// step can have a `matrix`, which holds lists of values. The step then runs once for each
+/// combination of these values. Each combination is called a cell, and has its own set of
+/// artifacts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ArtifactSet {
     /// The step.
@@ -53,9 +54,9 @@ pub struct ListArtifacts {
     pub project: Option<String>,
     /// Only the artifacts of this step.
     pub step: Option<String>,
-    /// The maximum number of rows on a page. There is one row for each step, or for each
-    /// combination of a step's `matrix` values. A page with fewer rows is not necessarily the last
-    /// one.
+    /// The maximum number of rows on a page. A row has the artifacts of one step. A step with a
+    /// `matrix` runs once for each combination of values, and has one row for each combination.
+    /// More pages can follow even if a page has fewer rows than this maximum.
     pub limit: Option<usize>,
     /// The `next_cursor` of the previous page.
     pub cursor: Option<String>,

@@ -57,19 +57,21 @@ pub struct AuditRow {
     /// of a secret or variable is never included.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub details: BTreeMap<String, Value>,
-    /// The sequence number of the change that the request made to the cluster's state. Usually this
-    /// is the index of the last Raft log entry that the request wrote. If the request wrote a
-    /// variable, the number is the index of that write. If the request added a server, agent or
-    /// proxy to the cluster, the number is the index of that admission.
+    /// The position of the request's change in the Raft log, which records all changes of the
+    /// cluster's state. Usually this is the index of the last log entry that the request wrote. For
+    /// a request that writes a variable, it is the index at which the variable was written. For a
+    /// request by which a server, agent or proxy joins, it is the index of the log entry that
+    /// admitted the new member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub index: Option<u64>,
-    /// One row can summarize several refused requests, or report that several rows of the audit log
-    /// were lost. In such a row, this is the number of those requests or lost rows. Absent if the
-    /// number is 1.
+    /// The number of refused requests, if this row summarizes several such requests. If this row
+    /// reports that rows are missing from the audit log, this is the number of missing rows. Absent
+    /// if the number is 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub count: Option<u64>,
-    /// One row can summarize several refused requests, or report that several rows of the audit log
-    /// were lost. In such a row, this is the time of the last of those requests or rows.
+    /// The time of the last refused request, if this row summarizes several such requests. If this
+    /// row reports that rows are missing from the audit log, this is the time of the last missing
+    /// row.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<Time>,
     /// The hash of the last row of the previous log file. Present only in the row that begins a
@@ -81,8 +83,8 @@ pub struct AuditRow {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keeps: Option<u64>,
     /// The SHA-256 digest that chains the rows, so that changes to the log can be detected. The
-    /// digest is computed from the previous row's hash, and from the text of this row that precedes
-    /// this field.
+    /// digest is computed from two inputs: the previous row's hash, and this row's own text up to
+    /// the field `hash`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub hash: String,
 }

@@ -24,9 +24,10 @@ pub struct AutoscaleStatus {
     /// was submitted. `load`: the measured load needs this number. `minimum`: the number is the
     /// service's minimum. `schedule`: the service's scaling schedule sets this number. `forecast`:
     /// the predicted load needs this number. `idle`: the service had no requests, and needs no
-    /// replica. `requested`: the service had requests, and needs at least one replica. `pinned`: an
-    /// operator has fixed the number temporarily. `unpinned`: the period for which an operator
-    /// fixed the number has ended. `stabilizing`: the autoscaler is waiting before it scales down.
+    /// replica. `requested`: the service has received requests, so it needs at least one replica.
+    /// `pinned`: an operator has fixed the number temporarily. `unpinned`: the period for which an
+    /// operator fixed the number has ended. `stabilizing`: the autoscaler is waiting before it
+    /// scales down.
     pub cause: String,
     /// The reason why the service does not get the number of replicas that it needs. `max`: the
     /// service has reached its maximum number of replicas. `quota`: the project's quota allows no
@@ -36,7 +37,8 @@ pub struct AutoscaleStatus {
     pub held_back_by: Option<String>,
     /// The time when the decision was made.
     pub decided_at: Time,
-    /// If the number of replicas was fixed by hand (pinned), the time when autoscaling resumes.
+    /// The time when autoscaling resumes. Set only if an operator has temporarily fixed (pinned)
+    /// the number of replicas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pinned_until: Option<Time>,
 }

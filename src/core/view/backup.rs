@@ -19,8 +19,8 @@ pub struct BackupSettings {
     /// The location of the restic repository that stores the snapshots:
     /// `s3:https://HOST/BUCKET/PATH`, or `NODE:/DIRECTORY` for a directory on a node.
     pub to: String,
-    /// The region of the S3 bucket [default: the region in the host name if that is one of
-    /// Amazon's, otherwise us-east-1].
+    /// The region of the S3 bucket. For a bucket at Amazon, the default is the region in the host
+    /// name of the repository's URL. Otherwise, the default is us-east-1.
     pub region: Option<String>,
     /// Whether the backup saves the cluster's state instead of volumes. Such a backup also saves
     /// the keyring, which holds the keys that encrypt secrets.
@@ -42,31 +42,28 @@ pub struct BackupSettings {
     pub keep: Option<String>,
     /// How many of the newest snapshots of each volume are kept, however old they are [default: 3].
     pub keep_last: Option<u32>,
-    /// The number of weekly snapshots to keep. A weekly snapshot is the last snapshot of a week.
-    /// The newest ones are kept, and weeks without a snapshot don't count. This setting needs the
-    /// cluster's storage format 5. A cluster has that format once all its servers run release 0.5
-    /// or later.
+    /// For how many of the most recent weeks the backup keeps the week's last snapshot. Weeks
+    /// without a snapshot don't count. This setting needs the cluster's storage format 5. A cluster
+    /// has that format once all its servers run release 0.5 or later.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep_weekly: Option<u32>,
-    /// The number of monthly snapshots to keep. A monthly snapshot is the last snapshot of a month.
-    /// The newest ones are kept, and months without a snapshot don't count. This setting needs the
-    /// cluster's storage format 5. A cluster has that format once all its servers run release 0.5
-    /// or later.
+    /// For how many of the most recent months the backup keeps the month's last snapshot. Months
+    /// without a snapshot don't count. This setting needs the cluster's storage format 5. A cluster
+    /// has that format once all its servers run release 0.5 or later.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep_monthly: Option<u32>,
-    /// The number of yearly snapshots to keep. A yearly snapshot is the last snapshot of a year.
-    /// The newest ones are kept, and years without a snapshot don't count. This setting needs the
-    /// cluster's storage format 5. A cluster has that format once all its servers run release 0.5
-    /// or later.
+    /// For how many of the most recent years the backup keeps the year's last snapshot. Years
+    /// without a snapshot don't count. This setting needs the cluster's storage format 5. A cluster
+    /// has that format once all its servers run release 0.5 or later.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep_yearly: Option<u32>,
     /// Shell commands to run before volumes are saved, for example to dump a database. Each key is
     /// the name of a job. The value is the command, which runs in every replica of that job before
     /// the job's volumes are saved.
     pub before: BTreeMap<String, String>,
-    /// Whether to save all volumes without pausing the jobs that use them. If false, each volume is
-    /// first copied on its node. The job that uses the volume is then paused briefly, so that the
-    /// copy is consistent.
+    /// Whether to save all volumes without pausing the jobs that use them. If false, the backup
+    /// makes a local copy of each volume before the upload. To get a consistent copy, the backup
+    /// briefly pauses the job that uses the volume.
     pub live: bool,
     /// The names of volumes to save without pausing the jobs that use them. Each of these volumes
     /// gets a separate snapshot. If the backup saves the volumes of all projects, a name can have
@@ -96,7 +93,8 @@ pub struct BackupSettings {
 pub struct PutBackup {
     /// The backup's settings.
     pub settings: BackupSettings,
-    /// The password of the restic repository. The cluster does not store this password.
+    /// The password of the restic repository. The cluster does not store the password itself. It
+    /// stores the repository's key instead, in encrypted form.
     pub password: Option<String>,
     /// S3's access key ID.
     pub access_key_id: Option<String>,
@@ -119,8 +117,9 @@ pub struct BackupRow {
     pub project: String,
     /// The backup's settings, with all defaults.
     pub settings: BackupSettings,
-    /// The backup's author. A caller becomes the author by giving the repository's password in a
-    /// request that creates or replaces the backup. Not set if the author is unknown.
+    /// The user or token on whose behalf the backup runs. This is the last caller who supplied the
+    /// repository's password when creating or replacing the backup. Not set if that caller is
+    /// unknown.
     #[serde(default)]
     pub author: Option<String>,
     /// What the backup saves, in words.
@@ -142,14 +141,14 @@ pub struct BackupRow {
     pub volumes: Vec<BackupVolumeRow>,
     /// Warnings about what the backup does not protect.
     pub warnings: Vec<String>,
-    /// The volumes that seem to have lost data. In each of these volumes, a run of the backup has
-    /// found much less data than earlier snapshots have. The backup's list `warnings` also reports
-    /// each such volume in words.
+    /// The volumes that seem to have lost data. A volume is listed if a run of the backup found the
+    /// volume much smaller than in earlier snapshots. The field `warnings` also has a message about
+    /// each such volume.
     #[serde(default)]
     pub losses: Vec<BackupLossRow>,
-    /// Warnings about the removal of old snapshots. For example, another cluster may write to the
-    /// same repository. Or old snapshots may be kept until an operator confirms their removal. The
-    /// backup's general list `warnings` includes these warnings too.
+    /// Warnings about the removal of old snapshots. For example, a warning can say that old
+    /// snapshots are kept until an operator confirms their removal. Another warning says that a
+    /// second cluster writes to the same repository. The field `warnings` repeats these warnings.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub expiry_warnings: Vec<String>,
 }
@@ -177,8 +176,8 @@ open_enum! {
     /// The state of a scheduled backup. `pending`: the backup has not run yet. `running`: a run is
     /// in progress. `succeeded`, `failed`: the outcome of the last run. `late`: a run is overdue.
     /// `paused`: the backup waits until you start a run by hand, so that you can restore data
-    /// first. A new backup is paused if the repository already has snapshots under the backup's
-    /// name. A backup is also paused when a restore of the cluster's state brings the backup back.
+    /// first. A new backup starts in this state if its repository already has snapshots under the
+    /// backup's name. So does a backup that was recreated by a restore of the cluster's state.
     /// `suspended`: no run starts, because whoever set up the backup no longer has a valid token or
     /// a required permission.
     BackupState {
@@ -226,8 +225,8 @@ pub struct BackupRunRow {
     /// the first ones are listed.
     #[serde(default)]
     pub changed: Vec<BackupChangedRow>,
-    /// A warning that a volume seems to have lost data, or that the run has left work for a later
-    /// run.
+    /// A warning from the run, for example that a volume seems to have lost data, or that the
+    /// removal of old snapshots was postponed.
     pub warning: Option<String>,
     /// The expired snapshots that the run has removed, if any. This field needs the cluster's
     /// storage format 5. A cluster has that format once all its servers run release 0.5 or later.
@@ -297,10 +296,10 @@ pub struct BackupVolumeRow {
 pub struct BackupWritten {
     /// The ID of the backup's run that the request has started, if it has started one.
     pub run: Option<u64>,
-    /// The number of existing snapshots that would expire under the request's new settings for how
-    /// long snapshots are kept. These snapshots are not removed until you confirm the removal. To
-    /// confirm, start a run of the backup with the parameter `accept_expiry`. Set only in the
-    /// response to a `PUT` of the backup, and only if the number is known.
+    /// The number of existing snapshots that would expire because the request has changed how long
+    /// snapshots are kept. These snapshots stay until you confirm their removal. To confirm, start
+    /// a run of the backup with the parameter `accept_expiry`. Set only in the response to a `PUT`
+    /// of the backup, and only if the number is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held_snapshots: Option<u64>,
     /// Warnings about the backup's settings for how long snapshots are kept. Present only in the
@@ -331,23 +330,23 @@ pub struct BackupSnapshotRow {
     pub host: String,
     /// The names of the volumes in the snapshot, or `cluster` if it has the cluster's state.
     pub contents: Vec<String>,
-    /// Whether the snapshot may be inconsistent. True if files changed during the backup, because
-    /// the job that uses the files was not paused. Agents older than version 0.5.0 don't record
-    /// such changes.
+    /// Whether the snapshot may be inconsistent. True if the job that uses the volumes kept running
+    /// during the backup, and files changed in that time. Agents older than version 0.5.0 don't
+    /// record such changes.
     #[serde(default)]
     pub may_be_torn: bool,
     /// The size of the snapshot's contents, in bytes.
     pub bytes: u64,
-    /// Whether the snapshot's original data is not in this cluster now. That is the case if another
-    /// cluster made the snapshot. It is also the case if the volume's data on the snapshot's node
-    /// was reset or removed after the snapshot was taken.
+    /// Whether the snapshot was taken from data that this cluster does not have now. True if
+    /// another cluster made the snapshot. Also true if a saved volume has since been reset or
+    /// removed on the node where the snapshot was taken.
     pub earlier: bool,
     /// The ID of the cluster that made the snapshot. Absent if the snapshot was made by an agent
     /// older than version 0.5.0, which does not record the ID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<String>,
-    /// Whether the snapshot was made by the cluster that answers this request. Set only in the list
-    /// of a backup's snapshots.
+    /// Whether this cluster made the snapshot, and not another cluster that uses the same
+    /// repository. Set only in the response that lists a backup's snapshots.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub own: bool,
 }
@@ -382,8 +381,8 @@ pub struct RestoreBackupQuery {
     pub project: Option<String>,
     /// Whether to answer with 202 as soon as the cluster has recorded the request, instead of
     /// waiting until the volume is restored. This needs the cluster's storage format 5. A cluster
-    /// has that format once all its servers run release 0.5 or later. With an older format, newer
-    /// servers ignore the parameter. Servers of release 0.4.0 or older refuse the parameter with
+    /// has that format once all its servers run release 0.5 or later. Until then, servers of
+    /// release 0.5 or later ignore the parameter, and servers of release 0.4.0 or older answer with
     /// status 400.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub detach: bool,
@@ -441,10 +440,11 @@ pub struct RunBackup {
     /// less data, the backup reports a loss, and keeps the last snapshot from before the loss. If
     /// you name the volume here, the snapshots from before the loss can expire.
     pub accept_loss: Option<String>,
-    /// Whether to confirm that existing snapshots may expire. The backup's settings for how long
-    /// snapshots are kept then apply to all snapshots, including those that other clusters made.
-    /// The backup may also have warned that snapshots are missing from the repository. In that
-    /// case, this parameter also confirms that the missing snapshots are gone permanently.
+    /// Whether to allow the removal of old snapshots that the backup keeps until you confirm. If
+    /// true, the backup applies its current retention settings to all of its snapshots, even to
+    /// snapshots that other clusters made. A backup also stops removing old snapshots while some
+    /// snapshots are missing from the repository. If true, you accept that the missing snapshots
+    /// are lost, and the removal continues.
     #[serde(default)]
     pub accept_expiry: bool,
 }

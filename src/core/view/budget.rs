@@ -24,8 +24,9 @@ pub struct Spending {
     /// The amounts spent, by name: `cost`, and any amounts that steps have reported, such as
     /// `tokens`.
     pub spent: BTreeMap<String, f64>,
-    /// How much more the running steps are expected to spend, by the amount's name, such as `cost`.
-    /// Each value is the estimated total of those steps, minus what they have spent so far.
+    /// How much more the running steps are expected to spend. Each key is the name of an amount,
+    /// such as `cost`. The value is the estimate for the running steps, minus what those steps have
+    /// already spent.
     pub reserved: BTreeMap<String, f64>,
     /// The budget's limit for each amount, by the amount's name. Empty if there is no budget.
     pub limits: BTreeMap<String, f64>,
@@ -66,8 +67,8 @@ pub struct CostReport {
     /// The spending of each step. A step's row does not include the spending of workflows that the
     /// step starts.
     pub steps: Vec<Spending>,
-    /// The most expensive runs that the cluster still stores. A run can start other runs. Their
-    /// spending is included in the row of the run that started them.
+    /// The most expensive runs that the cluster still stores. If a run has started other runs, its
+    /// row includes what those other runs have spent.
     pub runs: Vec<Spending>,
 }
 

@@ -20,9 +20,9 @@ pub struct DeploymentSteps {
     /// deployment sets no specific share.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub traffic: Option<String>,
-    /// Whether the deployment waits for an operator at a step that is not the last step. Resume the
-    /// deployment to continue with the later steps. If you promote the deployment instead, the
-    /// later steps are skipped, and the remaining old replicas are replaced.
+    /// Whether the deployment is waiting for an operator, and has more steps to do. The operator
+    /// has two choices. Resuming the deployment continues with the next step. Promoting the
+    /// deployment skips the remaining steps, and replaces all old replicas.
     pub needs_resume: bool,
     /// The current or most recent check, which compares measurements of the new and the old
     /// version.

@@ -35,20 +35,21 @@ pub struct DeploymentRow {
     /// says the same in words. Not every reason has a code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
-    /// The reason why the deployment failed. Present only if the job was reverted to an earlier
-    /// version after the failure. The text does not mention the revert.
+    /// The reason why the deployment failed. Present only if the job was then reverted to an
+    /// earlier version. The field `reason` describes both the failure and the revert, while this
+    /// field describes only the failure.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<String>,
-    /// The deployment's progress; absent if there is a newer deployment.
+    /// The deployment's progress, counted in replicas. Absent if the job has a newer deployment.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub progress: Option<DeploymentProgress>,
     /// What the deployment is waiting for; absent if it is finished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits: Option<DeploymentWait>,
-    /// Whether the deployment is waiting to be promoted. Promotion lets the deployment replace the
-    /// remaining old replicas. A canary deployment waits for promotion once all canaries are ready.
-    /// Canaries are the first replicas of the new version. A blue-green deployment waits for
-    /// promotion once all replicas of the new version are ready.
+    /// Whether the deployment is waiting to be promoted. Promotion is the approval to replace the
+    /// remaining old replicas. A canary deployment waits for this approval once its first few new
+    /// replicas (the canaries) are ready. A blue-green deployment waits once all of its new
+    /// replicas are ready.
     pub needs_promotion: bool,
     /// The steps of a canary deployment, with the measurements that compare the old and the new
     /// version. Absent if the deployment has no steps or skips them.
@@ -128,11 +129,12 @@ pub struct DeploymentWait {
     pub what: String,
     /// The time when the wait began.
     pub since: Time,
-    /// The time at which the wait ends by itself. Absent if the wait has no such end.
+    /// The time at which the deployment stops waiting automatically. Absent if the wait has no
+    /// fixed end time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<Time>,
-    /// What happens when the wait ends by itself, in words, for example that a replica then counts
-    /// as healthy. Empty if the wait has no such end.
+    /// A text that says what happens when the waiting time is over. For example, a replica may
+    /// count as healthy from then on. Empty if the wait has no fixed end time.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub then: String,
 }
@@ -162,8 +164,8 @@ impl Default for AbortRequest {
 #[serde(deny_unknown_fields)]
 pub struct RollbackRequest {
     /// The version to roll back to [default: the last healthy version that differs from the current
-    /// one]. The default is never a version from a failed release that was undone. A release is a
-    /// submission of several jobs together.
+    /// one]. Several jobs can be submitted together as a release. If a release failed and was
+    /// undone, the version from that release is never chosen as the default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
 }

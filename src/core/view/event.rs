@@ -63,7 +63,8 @@ pub struct EventRow {
     /// The deployment ID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deployment: Option<String>,
-    /// The replica number. In an event about a run of a workflow, the run's number instead.
+    /// The number of the replica that the event is about. If the event is about a run of a
+    /// workflow, this is the run's number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replica: Option<u32>,
     /// The name of the node that the event is about. In an event about an allocation, this is the
@@ -79,8 +80,9 @@ pub struct EventRow {
     /// The name of the step, in an event about a step of a workflow's run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub step: Option<String>,
-    /// The path of the variable that the event is about. In an event about a policy, a node pool,
-    /// an alert rule or a rule file, the name of that object.
+    /// The path or name of the object that the event is about. For a variable, this is the
+    /// variable's path. For a policy, a node pool, an alert rule or a file of alert rules, this is
+    /// the object's name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
     /// Details; may be empty.
@@ -149,8 +151,9 @@ open_enum! {
 
 open_enum! {
     /// The state that an event reports for an allocation or a node. A node is `ready`, `lost` (its
-    /// heartbeats have stopped) or `left` (its agent has signed off). An allocation is `pending`,
-    /// `starting`, `running`, `stopping`, `stopped`, `complete`, `failed` or `lost`.
+    /// heartbeats have stopped) or `left` (its agent has stopped all tasks and left the cluster).
+    /// An allocation is `pending`, `starting`, `running`, `stopping`, `stopped`, `complete`,
+    /// `failed` or `lost`.
     EventState {
         Pending = "pending",
         Starting = "starting",

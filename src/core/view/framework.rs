@@ -22,8 +22,8 @@ pub struct FrameworkStatus {
     /// then. Set only while the framework is disconnected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub teardown_at: Option<Time>,
-    /// The number of ended tasks whose final Mesos status update the framework has not yet
-    /// acknowledged.
+    /// The number of tasks that have ended, but whose end the framework has not yet acknowledged.
+    /// In the Mesos API, a framework must acknowledge the status update that reports a task's end.
     pub unacknowledged: u32,
 }
 
