@@ -19,9 +19,9 @@ use utoipa::{IntoParams, ToSchema};
 use super::time::Time;
 
 /// A row in the list of the container images that were pushed to a project. The cluster's servers
-/// store pushed images, so no registry is needed. There is one row for each platform of an image.
-/// An image's name can remain after the image has expired or was removed. Such a name also gets a
-/// row.
+/// store pushed images, so no registry is needed. There is one row for each platform of an image. A
+/// pushed image expires when no stored job version or workflow run needs the image. The name of an
+/// expired or removed image can stay in the list, as a row with an empty digest.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ImageView {
     /// The owning project.
@@ -46,9 +46,9 @@ pub struct ImageView {
     pub copies: u64,
     /// The number of servers that should store the image.
     pub copies_wanted: u64,
-    /// What is wrong with the image, and the remedy. The text is a sentence without its subject,
-    /// which is the image's name. For example, the text may begin with
-    /// `has expired or was removed`.
+    /// What is wrong with the image, and how to fix the problem. An example is a text that begins
+    /// with `has expired or was removed`. To get a full sentence, put the image's name before the
+    /// text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
 }
@@ -60,8 +60,9 @@ impl ImageView {
     }
 }
 
-/// The response that prepares a client for building a container image and pushing the image to a
-/// project. The cluster's servers store pushed images, so no registry is needed.
+/// The response with what a client needs to know before building a container image and pushing the
+/// image to a project. For example, the response says for which platforms to build. The cluster's
+/// servers store pushed images, so no registry is needed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ImageTargets {
     /// The platforms of the cluster's nodes, for example `linux/amd64`. Only nodes with a container
@@ -128,8 +129,8 @@ pub struct RemoveImage {
     pub project: Option<String>,
     /// The name, with an optional tag.
     pub name: String,
-    /// Whether to remove the name even if the image is still needed to roll a job back to an
-    /// earlier version.
+    /// Whether to force the removal. If true, the name is removed even if a job would need the
+    /// image for a rollback to an earlier version.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
 }

@@ -18,9 +18,8 @@ pub struct IncidentRow {
     pub first_at: Time,
     /// The time of the last failure.
     pub last_at: Time,
-    /// The number of failures in the incident. A failure is counted when a task exits with an
-    /// error, or can't start. A failure is also counted when a task's child process is killed for
-    /// lack of memory.
+    /// The number of failures in the incident. Three events count as a failure: a task exits with
+    /// an error, a task can't start, or an out-of-memory kill ends a child process of a task.
     pub failures: u32,
     /// How many of the incident's failures were out-of-memory kills.
     pub oom_kills: u32,

@@ -37,20 +37,21 @@ pub struct JobRow {
     ///   failed), `exited` (all have exited with code 0, and are not restarted), `stopping`,
     ///   `stopped`.
     /// - Batch jobs: `pending`, `starting`, `running`, `complete`, `failed`, `stopping`, `stopped`.
-    /// - Workflows: `running` while a run has not ended, then `failed` or `waiting` by how the last
-    ///   one has ended; `stopped`.
+    /// - Workflows: `running` while a run has not ended, `failed` if the last run has failed,
+    ///   otherwise `waiting` (for the next run), or `stopped` after a request to stop the job.
     /// - Frameworks: `running` while connected, `degraded` while disconnected, `stopping`,
     ///   `stopped`.
     pub state: JobState,
     /// The number of replicas that the job should have. For a system job, this is the number of
-    /// suitable nodes. For a workflow, this is the number of runs that have not ended. For a Mesos
-    /// framework, this is the number of tasks that have not ended.
+    /// suitable nodes. For a workflow, this is the number of unfinished runs. For a job that holds
+    /// the tasks of an external Mesos scheduler (a framework), this is the number of unfinished
+    /// tasks.
     pub desired: u32,
     /// Replicas with all tasks running.
     pub running: u32,
     /// Replicas that pass their checks and receive traffic.
     pub healthy: u32,
-    /// Replicas of a service that have exited with code 0, and are not restarted.
+    /// The number of the service's replicas that have exited with code 0 and will not be restarted.
     #[serde(default)]
     pub exited: u32,
     /// The number of up-to-date replicas. Such a replica has the job's current version. In
@@ -61,8 +62,8 @@ pub struct JobRow {
     pub failing: u32,
     /// The job's priority, from 1 (lowest) to 100.
     pub priority: u8,
-    /// One line that says why some replicas are not ready. If there is no such reason, the line
-    /// summarizes the job's recent failures. May be empty.
+    /// A one-line explanation of why some replicas are not ready. If there is nothing to explain,
+    /// the line summarizes the job's recent failures instead. May be empty.
     pub message: String,
     /// How often a failure has caused one of the job's replicas to be restarted or rescheduled. The
     /// count starts when the job is created.
@@ -119,7 +120,8 @@ pub struct JobStatus {
     /// The job's latest deployments, newest first.
     #[serde(default)]
     pub deployments: Vec<DeploymentRow>,
-    /// The current version as a job file, without passwords.
+    /// The definition of the job's current version, in the format of a job file. Passwords are left
+    /// out.
     #[schema(value_type = Object)]
     pub spec: Value,
     /// Whether the job is being purged. Such a job was stopped, and will be deleted once all of its
@@ -144,8 +146,8 @@ pub struct JobStatus {
     /// only if the job is autoscaled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub autoscale: Option<AutoscaleStatus>,
-    /// Whether there is a version to roll back to. Such a version is older than the current
-    /// version, and was healthy. Its replicas must also differ from those of the current version.
+    /// Whether the job can be rolled back. A rollback needs an earlier version that was healthy.
+    /// That version must also configure the replicas differently than the current version does.
     #[serde(default)]
     pub can_roll_back: bool,
     /// The job's ports that are exposed through proxies, and how they are reached.
@@ -157,8 +159,8 @@ pub struct JobStatus {
     /// The schedules of a workflow, with the times when it runs next.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub schedules: Vec<ScheduleRow>,
-    /// The fields of the job's Marathon app or pod definition that orch does not apply exactly as
-    /// given. Present only if the job was submitted through the Marathon-compatible API.
+    /// Only for a job that was submitted as an app or pod through orch's Marathon-compatible API.
+    /// Lists the fields of the Marathon definition that orch does not apply exactly as written.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unmet: Vec<String>,
     /// The exact container images that the job's current version uses. Each entry says which image
@@ -172,30 +174,33 @@ pub struct JobStatus {
     /// Warnings about what may not work as expected, for example a volume that is not kept.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
-    /// The warnings that could only be detected after a replica had started, for example that an
-    /// image is missing. The job's general list `warnings` includes these too.
+    /// The job's warnings about problems that orch can detect only after trying to start a replica,
+    /// for example a missing image. Each of these warnings also appears in the field `warnings`,
+    /// which lists all warnings about the job.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub start_warnings: Vec<String>,
-    /// Another job that blocks the start of this job. This job depends on the other job, and can't
-    /// start until an operator acts.
+    /// A job on which this job depends, and which has a problem that an operator must fix. Until
+    /// the problem is fixed, this job can't start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub blocked_by: Option<BlockingJob>,
     /// The other jobs that orch restarts after each update of this job. They are in the same
     /// project as this job.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub restarts_jobs: Vec<String>,
-    /// The Mesos framework that launches the job's tasks.
+    /// The status of the Mesos framework that launches the job's tasks. A framework is an external
+    /// scheduler that uses orch's Mesos-compatible API.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub framework: Option<FrameworkStatus>,
-    /// The earlier version on which the current version is based. Since that earlier version, only
-    /// the job's number of replicas, resources, secrets, variables or dependencies have changed.
-    /// For example, if version 3 was submitted and version 4 only scaled the job, this is 3. Not
-    /// set if the current version itself changed anything else.
+    /// The earlier version from which the current version was derived. For example, if version 3
+    /// was submitted and version 4 only scaled the job, the value is 3. Set only if the changes
+    /// since the earlier version are limited to the number of replicas, resources, secrets,
+    /// variables and dependencies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub derived_from: Option<u64>,
 }
 
-/// The exact container image that one version of a job uses for an image name in its job file.
+/// The exact container image that a version of a job uses. The job file gives only an image name,
+/// such as `nginx:1`. This object records the image to which orch resolved that name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PinnedImage {
     /// The name in the job file.
@@ -234,8 +239,9 @@ pub struct BlockingJob {
 pub struct ExposedPort {
     /// The port's name.
     pub port: String,
-    /// Where the proxies accept traffic for this port. An entry has one of two forms. It is either
-    /// a host name followed by a path, or a port on which the proxies listen, such as `port 10000`.
+    /// Where clients reach this port through the proxies. An entry is either a host name with a URL
+    /// path, such as `shop.example.org/admin`, or a listening port of the proxies, such as `port
+    /// 10000`.
     pub places: Vec<String>,
     /// The URLs at which the port is reached. Each key is a host name followed by a path, and the
     /// value is the corresponding full URL. A URL is listed only while a proxy serves that URL.
@@ -246,8 +252,8 @@ pub struct ExposedPort {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rules: Vec<String>,
     /// The problems of the exposed port, in words. For example, a proxy can't reach the job, has
-    /// not seen the job's last change, or could not open a listening port. Warnings about the
-    /// port's load balancer options are listed too.
+    /// not seen the job's last change, or could not open a listening port. The list also has
+    /// warnings about the load balancer options that the job file sets for the port.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<String>,
     /// The proxies that have not yet confirmed the job's last change. Proxies are listed here only
@@ -325,27 +331,27 @@ pub struct Failure {
 }
 
 /// The response to a submission of job files. Several jobs of a project that are submitted together
-/// form a release. A release has a number, and can be undone as a whole. A submission can also name
-/// jobs to remove. The release stops the jobs to remove once the submitted jobs are up. Sometimes
-/// no release is possible, for example because the combined size of the jobs is too large. The
-/// server then submits the jobs one by one.
+/// form a release. A release has a number, and can be undone as a whole. A submission can also ask
+/// to remove existing jobs. The release stops those existing jobs after the submitted jobs are up.
+/// Sometimes the server can't create a release, for example because the jobs together are too
+/// large. The server then submits the jobs one by one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SubmitReply {
     /// The jobs, one per document of the job file, in order.
     pub jobs: Vec<SubmittedJob>,
-    /// The release that the submission has created in each project. No release is created in three
-    /// cases: the submission has only one job, there is nothing left to do, or the server submitted
-    /// the jobs one by one.
+    /// The releases that the submission has created, at most one per project. The list is empty if
+    /// the submission has only one job, or if the submission needs no changes. The list is also
+    /// empty if the server had to submit the jobs one by one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub releases: Vec<super::release::SubmittedRelease>,
-    /// The jobs that the server has stopped immediately, because the request asked to remove them.
-    /// Normally, a release stops such jobs later. The server stops them immediately only if the
-    /// submitted jobs did not form a release.
+    /// The jobs that the request asked to remove, and that the server has already stopped. This
+    /// list is filled only if the submission created no release. If there is a release, the jobs
+    /// are stopped later, as part of the release.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stopped: Vec<String>,
-    /// The jobs that still run although an earlier release was meant to remove them. That release
-    /// ended before it could stop these jobs. An earlier release is considered only if it included
-    /// a job that the current request names. Each entry is `PROJECT/JOB`.
+    /// The jobs that an earlier release should have removed, but that are still running. The
+    /// earlier release ended before stopping these jobs. The server checks only the earlier
+    /// releases that have a job in common with the current request. Each entry is `PROJECT/JOB`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub left_undone: Vec<String>,
 }
@@ -384,9 +390,9 @@ pub struct JobChanged {
     pub version: u64,
     /// Whether anything changed.
     pub changed: bool,
-    /// Warnings about side effects of the change. A warning can concern the job's volumes, the
-    /// job's migrations, or other jobs that were submitted together with this job. A migration is a
-    /// batch job that must succeed before this job starts.
+    /// Warnings about side effects of the change. A warning can be about the job's volumes, or
+    /// about other jobs of the same release. A warning can also be about a batch job that must
+    /// succeed before this job starts, such as a database migration.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
@@ -416,21 +422,21 @@ pub struct JobVersionRow {
     pub change: String,
     /// Whether this is the current version.
     pub current: bool,
-    /// Whether all replicas of this version were ready at some time. If so, a rollback may choose
-    /// this version.
+    /// Whether this version has ever had all replicas ready. If so, a rollback may choose this
+    /// version.
     #[serde(default)]
     pub was_healthy: bool,
-    /// Whether a rollback would return to this version if the request named no version.
+    /// Whether this version is the default target of a rollback. The default applies when a
+    /// rollback request names no version.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_rollback_target: bool,
-    /// Warnings against rolling back to this version. A warning says that the version was part of a
-    /// release that was undone, or that the version's migration may not have run. A release is a
-    /// submission of several jobs together. A migration is a batch job that must succeed before
-    /// this job starts.
+    /// Warnings about the risks of rolling back to this version. There are two kinds of warning.
+    /// One says that the version belongs to a release that was undone. The other says that the
+    /// version depends on a batch job, such as a database migration, which may not have succeeded.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rollback_warnings: Vec<String>,
-    /// The Git commit from which the version was deployed. Set only if the cluster follows a Git
-    /// repository, and deployed this version from there.
+    /// The Git commit from which the version was deployed. Set only if the cluster itself deployed
+    /// this version from a Git repository (GitOps).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<CommitRow>,
     /// The earliest version whose replicas are configured exactly like the replicas of this

@@ -83,9 +83,9 @@ pub struct ProjectView {
 pub struct LiveQuery {
     /// The page of the web console whose data to send.
     pub view: ViewName,
-    /// The project to show. For a page about one job or run, this is the project of that job or
-    /// run, and the default is the project `default`. For a page with a list, this limits the list
-    /// to one project, and the default is all projects.
+    /// The project to show. If the page shows one job or workflow run, give the project that owns
+    /// the job or run. The default is then the project `default`. If the page shows a list, this
+    /// parameter limits the list to one project. By default, a list covers all projects.
     pub project: Option<String>,
     /// The name of the job, node or workflow run to show, if the view shows a single one.
     pub name: Option<String>,
@@ -96,9 +96,9 @@ pub struct LiveQuery {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum LiveMessage {
-    /// The complete data of the view. The server sends the complete data as the first message, and
-    /// again if the client has fallen behind. If the server can't provide the view, the data is an
-    /// object with the field `problem`, which gives the reason.
+    /// The complete data of the view. This is the first message. The server sends the complete data
+    /// again if the client falls behind in reading the updates. If the server can't provide the
+    /// view, the data is instead an object whose field `problem` gives the reason.
     #[schema(value_type = Object)]
     Whole(Value),
     /// The changes since the last message, as a JSON merge patch (RFC 7396).
@@ -123,13 +123,15 @@ pub struct Overview {
     pub server: String,
     /// The version of the server that answers.
     pub version: String,
-    /// Whether the server is in contact with a leader; without one, nothing can be changed.
+    /// Whether the answering server is in contact with the cluster's leader. Without a leader, the
+    /// cluster accepts no changes.
     pub led: bool,
-    /// The firing alerts, at most 50. Sort the entries by key to get the most urgent alert first.
-    /// Empty if the caller lacks the permission read:alert.
+    /// The firing alerts, at most 50. The keys of this map give the order of urgency: when the keys
+    /// are sorted, the most urgent alert comes first. Empty if the caller lacks the permission
+    /// read:alert.
     pub alerts: BTreeMap<String, crate::alert::AlertRow>,
-    /// The problems that need attention. Sort the entries by key to get the most urgent problem
-    /// first.
+    /// The problems that need attention. The keys of this map give the order of urgency: when the
+    /// keys are sorted, the most urgent problem comes first.
     pub attention: BTreeMap<String, Attention>,
     /// The newest incidents of the last 24 hours, at most 50. An incident is a series of failures
     /// of one job's tasks.
@@ -373,8 +375,9 @@ pub struct GateLine {
     pub job: String,
     /// The run, for example `release.12`.
     pub id: String,
-    /// The status of the step that waits for approval. If the step runs once for each combination
-    /// of values in a `matrix`, the details of those executions are not included.
+    /// The status of the step that waits for approval. A step with a `matrix` in the job file is
+    /// executed once for each combination of the matrix's values. This status leaves out the
+    /// details of the individual executions.
     pub step: StepRow,
 }
 
@@ -384,11 +387,13 @@ pub struct GateLine {
 pub struct RunView {
     /// The run's status, without the list of steps. The steps are in the separate field `steps`.
     pub status: RunStatus,
-    /// The run's steps, by their position in the job file. A step can run once for each combination
-    /// of values in a `matrix`. Those executions are in the separate field `cells`.
+    /// The run's steps. The key is the step's position in the job file. A step with a `matrix` in
+    /// the job file is executed once for each combination of the matrix's values. The individual
+    /// executions are not listed here, but in the field `cells`.
     pub steps: BTreeMap<String, StepRow>,
-    /// The cells of the run's steps, by step and cell number. A cell is the execution of a step for
-    /// one combination of its `matrix` values. At most 200 cells of each step are included. If a
-    /// step has more, the cells that have not succeeded are chosen first.
+    /// The individual executions of the steps that have a `matrix` in the job file. Such a step is
+    /// executed once for each combination of the matrix's values, and each execution is called a
+    /// cell. The outer key identifies the step, and the inner key is the cell's number. At most 200
+    /// cells per step are included, with preference for cells that have not succeeded.
     pub cells: BTreeMap<String, BTreeMap<String, CellRow>>,
 }

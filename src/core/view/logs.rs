@@ -52,8 +52,8 @@ pub struct JobLogs {
     /// Only replicas that run this version of the job. Ended allocations of this version are
     /// included, if the cluster still stores those allocations.
     pub version: Option<u64>,
-    /// Whether to include ended allocations that were replaced, for example earlier runs of a batch
-    /// job.
+    /// Whether to also read the logs of old allocations, which have ended and were replaced by
+    /// newer allocations. An example is an earlier run of a batch job.
     pub all: bool,
     /// Whether to keep the stream open and send new lines. The stream then also includes the lines
     /// of replicas that are placed later.
@@ -61,8 +61,9 @@ pub struct JobLogs {
     /// The maximum number of lines to return for each replica. The newest lines are returned
     /// [default: all].
     pub tail: Option<u32>,
-    /// Only lines since this time (RFC 3339). Unless the parameter `follow` is set, the result also
-    /// includes the logs of replicas that ended after this time.
+    /// Return only lines written since this time (RFC 3339). The result also covers replicas that
+    /// have ended since this time, unless the request streams new lines with the parameter
+    /// `follow`.
     pub since: Option<String>,
     /// Only lines up to this time (RFC 3339).
     pub until: Option<String>,
@@ -93,8 +94,9 @@ pub struct JobLogs {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct SearchLogs {
-    /// The project to search [default: the project `default` if `job` is given; otherwise all
-    /// projects whose logs the caller may read].
+    /// The project to search. If the parameter `job` names jobs to search, the default is the
+    /// project `default`. Otherwise the search by default covers every project in which the caller
+    /// may read logs.
     pub project: Option<String>,
     /// The jobs as `NAME` or `PROJECT/NAME`, one parameter for each job [default: all].
     pub job: Vec<String>,

@@ -61,8 +61,8 @@ pub struct MapConnection {
     /// The project of the job that opens the connections. Empty if `job` is the placeholder
     /// `(proxy)`.
     pub project: String,
-    /// The job that opens the connections. The value is the placeholder `(proxy)` if clients
-    /// connect through a proxy, and orch can't tell to which job these clients belong.
+    /// The job that opens the connections. For connections that arrive through a proxy, orch can't
+    /// always tell which job opened the connections. The value is then the placeholder `(proxy)`.
     pub job: String,
     /// The destination of the connections: a job as `PROJECT/JOB`, or an address outside of the
     /// cluster. It is `(proxy)` if the connections go to a proxy, and orch doesn't know to which
@@ -72,8 +72,8 @@ pub struct MapConnection {
     pub open: u64,
     /// Number of connection attempts that the destination has not answered yet.
     pub unanswered: u64,
-    /// The number of connections that were closed in the last minute. If the job's replicas are
-    /// busy, the true number may be higher than this count.
+    /// The number of connections that were closed in the last minute. Under heavy load, orch may
+    /// miss some connections, so the true number may be higher.
     #[serde(default)]
     pub recent: u64,
     /// Whether some of the connections pass through a proxy.

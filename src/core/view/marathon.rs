@@ -12,8 +12,9 @@ pub struct MarathonStatus {
     /// The callers that used the Marathon-compatible API without a token in the last day. The most
     /// recent caller comes first. You need the permission `read:server` to see this list.
     pub anonymous: Vec<AnonymousCaller>,
-    /// The jobs for which orch does not apply the Marathon app or pod definition exactly as sent.
-    /// Each entry is a job's name, in the form that the command `orch status` accepts.
+    /// The jobs that differ from their Marathon app or pod definitions, because orch does not apply
+    /// some fields of the definition exactly as written. Each entry is a job's name, in the form
+    /// that the command `orch status` accepts.
     pub unmet: Vec<String>,
 }
 
@@ -33,7 +34,9 @@ pub struct AnonymousCaller {
     pub role: Option<String>,
 }
 
-/// A request to store the Marathon definition of a job that was migrated from Marathon to orch.
+/// A request to store a job's original Marathon definition, after the job was migrated from the
+/// orchestrator Marathon to orch. orch's Marathon-compatible API then shows the stored definition.
+/// The job itself does not change.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DeclareRequest {

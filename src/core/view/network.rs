@@ -14,13 +14,13 @@ pub struct NetworkRow {
     pub name: String,
     /// The allocations on the network, ordered by their IP addresses.
     pub members: Vec<NetworkMemberRow>,
-    /// The network's service addresses: stable IP addresses that each lead to the ready replicas of
-    /// a job, or to one particular replica.
+    /// The network's service addresses. A service address is a stable IP address. Traffic to such
+    /// an address goes either to the ready replicas of a job, or to one particular replica.
     #[serde(default)]
     pub services: Vec<NetworkServiceRow>,
-    /// The jobs that are not on this network, but may connect to the network's allocations. Each
-    /// job is written as `PROJECT/JOB`. A job on the network grants such access with the key
-    /// `allow` in its job file.
+    /// The outside jobs that may connect to the members of this network, each as `PROJECT/JOB`. An
+    /// outside job gets this access when a job on the network lists the outside job under the job
+    /// file key `allow`.
     pub allow: Vec<String>,
     /// Warnings about what needs attention.
     pub warnings: Vec<String>,
@@ -94,11 +94,12 @@ pub struct TunnelRow {
     /// The number of IP addresses that the node's allocations currently use. Ended allocations are
     /// not counted.
     pub addresses: usize,
-    /// The number of IP addresses that belonged to allocations which have ended, and that can't be
-    /// reused yet.
+    /// The number of the node's IP addresses that are no longer in use, but can't be reused yet.
+    /// These addresses belonged to allocations that have ended.
     pub held: usize,
-    /// A description of the node's problem with cluster networks. The text says why no further
-    /// allocations on the node can join such a network, or why the node can't be reached.
+    /// The node's problem with cluster networks, in words. The problem is either that the node
+    /// can't attach more allocations to cluster networks, or that the node can't be reached. The
+    /// text gives the reason.
     pub problem: Option<String>,
 }
 
@@ -109,9 +110,9 @@ pub struct TunnelRow {
 pub struct PathRow {
     /// The sending node.
     pub from: String,
-    /// The node to which the test traffic was sent. If the test has found a fault on the sending
-    /// node itself, the value is instead the name of the sending node. Null if the test could not
-    /// run.
+    /// The node to which the test traffic was sent. Null if the test could not run. A fault of the
+    /// sending node itself is reported as a separate result, in which this field names the sending
+    /// node.
     pub to: Option<String>,
     /// The round trip in microseconds, if the path works.
     pub round_trip_micros: Option<u64>,

@@ -16,8 +16,8 @@ use crate::open_enum::open_enum;
 pub struct NodeRow {
     /// The node's name, chosen by the operator.
     pub name: String,
-    /// The ID that identifies the agent's data directory on this node, as 16 hexadecimal digits.
-    /// The ID is stored in that directory.
+    /// The node's ID, as 16 hexadecimal digits. The node's agent stores the ID in the agent's data
+    /// directory.
     pub id: String,
     /// The node's state. `degraded` means that the node's host has a fault. `suspect` means that
     /// heartbeats from the node's agent are missing, but the node does not count as lost yet.
@@ -99,9 +99,9 @@ pub struct NodeStatus {
     /// The node's summary, with the same fields as in the list of nodes.
     #[serde(flatten)]
     pub row: NodeRow,
-    /// The names of the features that the node's agent supports. Absent if the agent runs orch 0.4
-    /// or older. Also absent until the cluster uses storage format 5. The cluster has that format
-    /// once all servers run orch 0.5 or later.
+    /// The names of the features that the node's agent supports. Present only if the agent and all
+    /// servers run orch 0.5 or later. The servers must also have upgraded the format of the
+    /// cluster's stored state to format 5, which came with orch 0.5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub capabilities: Option<Vec<String>>,
     /// The directories of the node's host under which jobs may mount files and directories.
@@ -112,10 +112,10 @@ pub struct NodeStatus {
     /// The node's drain; absent if it is not draining.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drain: Option<DrainRow>,
-    /// Warnings about what would happen in a drain, which moves this node's replicas to other
-    /// nodes. Some warnings name anonymous (unnamed) volumes. Such volumes stay behind unless the
-    /// drain request sets `move_volumes`. Other warnings name services that may get a different
-    /// image on another node.
+    /// Warnings about what would happen if this node were drained. A drain moves the node's
+    /// replicas to other nodes. One kind of warning names anonymous (unnamed) volumes that would
+    /// stay on this node, unless the drain request sets `move_volumes`. Another kind names services
+    /// that might run a different image after moving.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub drain_warnings: Vec<String>,
     /// The node's last measured resource usage. Absent if the node's agent is not connected.
@@ -160,11 +160,13 @@ pub struct DrainLeft {
     /// The replica's name and the reason why it is still on the node, for example
     /// `db.0 stays: its data (volume pg) is on n1`.
     pub message: String,
-    /// Whether the drain will move or stop the allocation without waiting for the drain's deadline.
-    /// If false, the allocation runs until it ends by itself, or until that deadline passes.
+    /// Whether the drain is going to remove the allocation from the node, by moving or stopping the
+    /// allocation. If false, the allocation keeps running until its tasks end. If the drain has a
+    /// deadline, the allocation is stopped at the deadline in either case.
     pub moves: bool,
-    /// Whether the allocation belongs to a service and has no replacement on another node yet. If
-    /// the drain's deadline passed now, the allocation would be stopped without a replacement.
+    /// Whether the allocation is a replica of a service, and still lacks a replacement on another
+    /// node. A drain can have a deadline, at which all remaining allocations are stopped. If this
+    /// field is true, reaching the deadline now would leave the service with one replica fewer.
     #[serde(default)]
     pub alone: bool,
 }

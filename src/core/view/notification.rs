@@ -17,8 +17,9 @@ use crate::model::notification::ReceiverKind;
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct NotificationOwner {
-    /// The project of the receiver or silence [default: the whole cluster, or the only project of
-    /// the caller].
+    /// The project to which the receiver or silence belongs. If omitted, the receiver or silence
+    /// applies to the whole cluster. However, if the caller has access to only one project, that
+    /// project is the default.
     pub project: Option<String>,
 }
 
@@ -57,9 +58,9 @@ pub struct ReceiverDestination {
     /// that Prometheus Alertmanager sends].
     #[serde(skip_serializing_if = "String::is_empty")]
     pub template: String,
-    /// The URL that orch calls when alerts are resolved, written as a template. This setting
-    /// applies to receivers of the type `webhook` [default: the same URL as for firing alerts, in
-    /// `url`].
+    /// The URL that orch calls when alerts stop firing (are resolved). The URL is written as a Go
+    /// template. This setting applies to receivers of the type `webhook`. By default, orch calls
+    /// the URL in the field `url`, as for firing alerts.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub resolve_url: String,
     /// The address of orch's web console, used for links in notifications [default: the address of
@@ -108,7 +109,9 @@ impl From<ReceiverKind> for ReceiverType {
 pub struct PutReceiver {
     /// The destination of the receiver's notifications.
     pub destination: ReceiverDestination,
-    /// Whether the destination may have a host name that resolves to a loopback address.
+    /// Whether to allow a destination whose host name resolves to a loopback address, such as
+    /// 127.0.0.1. Notifications to such a destination go to the sending server's own host. If
+    /// false, orch refuses such a host name.
     pub local: bool,
     /// Labels that select the alerts for this receiver. The receiver gets only the alerts that have
     /// all of these labels.
@@ -161,12 +164,12 @@ pub struct ReceiverRow {
     pub group_interval: String,
     /// The time after which a notification is repeated.
     pub repeat_interval: String,
-    /// The number of alerts that have fired or were resolved, but have not been reported to the
-    /// receiver yet. The number includes alerts whose notifications are muted, for example by a
-    /// silence.
+    /// The number of alerts for which a notification still has to be sent to the receiver. The
+    /// notification can say that the alert is firing, or that the alert is resolved. The number
+    /// includes muted alerts, for example alerts that a user has silenced.
     pub queued: u64,
-    /// The number of notifications that orch discarded because the receiver's queue was full. These
-    /// notifications would have reported that an alert is resolved.
+    /// The number of notifications that orch discarded because too many notifications were waiting
+    /// for delivery to this receiver. orch discards only notifications about resolved alerts.
     pub dropped: u64,
     /// The time when a notification was last delivered to the receiver.
     pub delivered_at: Option<Time>,
@@ -174,8 +177,8 @@ pub struct ReceiverRow {
     pub failed_at: Option<Time>,
     /// The reason why the receiver is failing.
     pub error: Option<String>,
-    /// Warnings about likely mistakes in the conditions that select alerts by label. A condition
-    /// with such a mistake does not select the intended alerts.
+    /// Warnings about likely mistakes in the receiver's conditions on alert labels. Because of such
+    /// a mistake, the receiver may not get the intended alerts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
@@ -189,8 +192,9 @@ open_enum! {
         Unused = "unused",
         Healthy = "healthy",
         Failing = "failing",
-        /// Deliveries to the receiver were paused when the cluster's state was restored from a
-        /// snapshot.
+        /// orch sends no notifications to the receiver for now, because the cluster's state was
+        /// restored from a snapshot. The pause keeps the original cluster and the restored cluster
+        /// from sending the same notifications.
         Paused = "paused",
     }
 }
@@ -246,8 +250,8 @@ pub struct SilenceRow {
     pub comment: String,
     /// The number of firing alerts that the silence matches.
     pub firing: u64,
-    /// Warnings about likely mistakes in the conditions that select alerts by label. A condition
-    /// with such a mistake does not select the intended alerts.
+    /// Warnings about likely mistakes in the silence's conditions on alert labels. Because of such
+    /// a mistake, the silence may not mute the intended alerts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }

@@ -50,10 +50,10 @@ pub struct JobPlan {
     /// volume of that name already exists on the node where the job runs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub new_volumes: Vec<String>,
-    /// The container images that the job would run, for each node. The list covers the nodes on
-    /// which the first replicas would be placed. For a workflow, or for replicas that get no node,
-    /// the list covers the nodes that could run the job. The list omits any image whose name orch
-    /// looks up at a registry each time a task starts.
+    /// The container image that the job would run on each node. The list covers the nodes on which
+    /// the first replicas would be placed. If the plan has no node for the replicas, or the job is
+    /// a workflow, the list instead covers the nodes that could run the job. Some image names are
+    /// looked up in a registry at every start of a task. Those images are not listed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub images: Vec<PlannedImage>,
 }

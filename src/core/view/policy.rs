@@ -76,8 +76,9 @@ fn rule(rule: &PolicyRule) -> Map<String, Value> {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct PolicyQuery {
-    /// The project to which the policies apply, if the policy file names no project [default: all
-    /// projects].
+    /// The project to which the policies apply. A project that is named in the submitted policy
+    /// file takes precedence over this parameter. If no project is named in either place, the
+    /// policies apply to all projects.
     pub project: Option<String>,
 }
 

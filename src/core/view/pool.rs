@@ -28,8 +28,8 @@ pub struct PutPool {
     pub grow_after: Option<String>,
     /// How long a node must be unneeded before orch drains it to shrink the pool [default: 5m].
     pub shrink_after: Option<String>,
-    /// How long orch waits for a requested node to join the cluster, for a node to stop, or for a
-    /// lost node to reconnect [default: 10m].
+    /// The time limit for a requested node to join the cluster. The same limit applies when orch
+    /// waits for a node to stop, and when orch waits for a lost node to reconnect [default: 10m].
     pub boot_timeout: Option<String>,
     /// How long the drain of an unneeded node may take before orch cancels the drain
     /// [default: 10m].
@@ -55,7 +55,7 @@ pub struct PoolRow {
     /// The number of nodes that the pool should have. This counts the nodes that have joined, and
     /// the nodes that are being started.
     pub wanted: usize,
-    /// The nodes that have joined, without those that are stopping.
+    /// The pool's nodes that have joined the cluster. Nodes that are being stopped are not listed.
     pub nodes: Vec<String>,
     /// The nodes that the provider is asked to start.
     pub booting: Vec<String>,
@@ -69,8 +69,8 @@ pub struct PoolRow {
     pub grow_after: String,
     /// How long a node must be unneeded before orch drains it to shrink the pool.
     pub shrink_after: String,
-    /// How long orch waits for a requested node to join the cluster, for a node to stop, or for a
-    /// lost node to reconnect.
+    /// The time limit for a requested node to join the cluster. The same limit applies when orch
+    /// waits for a node to stop, and when orch waits for a lost node to reconnect.
     pub boot_timeout: String,
     /// How long the drain of an unneeded node may take before orch cancels the drain.
     pub drain_timeout: String,

@@ -20,8 +20,9 @@ pub struct PreviewSettings {
     /// project of the source].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub like: Option<String>,
-    /// The quota of each preview's project [default: cpu=2,memory=4Gi,replicas=20,jobs=20]. If the
-    /// template project has a lower limit for a resource, that limit is the default instead.
+    /// The quota of each preview's project [default: cpu=2,memory=4Gi,replicas=20,jobs=20]. Where
+    /// the template project's quota is lower than one of these default values, the lower value
+    /// becomes the default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max: Option<String>,
     /// How long a preview is kept after the last commit to the preview's branch [default: 3d].
@@ -38,27 +39,29 @@ pub struct PreviewSettings {
     /// Whether scheduled workflows also run on their schedules in previews.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub schedules: bool,
-    /// Whether previews also get the secrets of the template project. If this is true, the template
-    /// project must be a different project from the one that owns the source.
+    /// Whether the secrets of the template project are copied to each preview. This is allowed only
+    /// if the template project is not the project that owns the source (the Git repository).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub secrets: bool,
 }
 
 /// The status of the preview of one Git branch. A preview is a temporary project that runs the jobs
-/// of one branch. Previews belong to a source, which is a Git repository that the cluster deploys
-/// from. Each branch that matches the source's pattern for previews has a row.
+/// of one branch. Previews are configured on a source. A source is an object that tells the cluster
+/// to deploy job files from a Git repository. The source has a pattern for the names of the
+/// branches that get a preview. Each matching branch has a row. To deploy a branch, orch creates a
+/// separate source for that branch in the preview's project.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct PreviewRow {
     /// The branch's name.
     pub branch: String,
-    /// The temporary project that runs the branch's preview. To deploy the branch, orch creates a
-    /// second source in this project. That source has the same name as the original source.
+    /// The name of the preview's temporary project. In this project, the source that deploys the
+    /// branch has the same name as the source on which the previews are configured.
     pub project: String,
     /// The ID of the branch's newest commit.
     pub commit: String,
-    /// The preview's state. orch deploys the branch through a second source, in the preview's own
-    /// project. While the preview exists, this field has the state of that source. If the preview
-    /// does not exist, the value is `waiting`, `refused` or `ended`.
+    /// The preview's state. While the preview exists, this is the state of the source that deploys
+    /// the branch into the preview's project. If the branch currently has no preview, the value is
+    /// `waiting`, `refused` or `ended`.
     pub state: SourceRowState,
     /// The reason why the preview is in its current state.
     pub message: String,

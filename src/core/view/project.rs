@@ -48,19 +48,21 @@ pub struct ProjectRow {
     /// project's volume names also get a prefix, so they can't conflict with the volume names of
     /// other projects.
     pub isolate: bool,
-    /// Whether the project has its own namespace for app and job IDs in orch's Marathon-compatible
-    /// and Chronos-compatible APIs. If so, the project's tokens see only the IDs in that namespace.
-    /// Otherwise the project shares one namespace with other projects.
+    /// Whether the project has a separate namespace for IDs in orch's Marathon-compatible and
+    /// Chronos-compatible APIs. These APIs identify apps and jobs by IDs such as `/shop/web`. If
+    /// true, the project can use the same IDs as other projects, and a client with one of the
+    /// project's tokens sees only the project's IDs. If false, the project shares one namespace
+    /// with other projects.
     #[serde(default)]
     pub own_ids: bool,
-    /// The project's weight when projects compete for capacity. The weight applies to capacity
-    /// beyond the amounts that are guaranteed to each project. A higher weight gives the project a
-    /// larger share.
+    /// The project's weight when projects compete for capacity. Each project first gets the
+    /// resources that its quota guarantees. When the remaining capacity is shared out, a project
+    /// with a higher weight gets more.
     pub weight: u32,
-    /// The project's dominant share of the cluster. For each resource, orch calculates which
-    /// fraction of the cluster's total the project reserves. The share is the largest of these
-    /// fractions, divided by the project's `weight`. Among replicas of equal priority, orch first
-    /// places the replicas of the project with the lowest share.
+    /// How much of the cluster the project reserves, adjusted for the project's weight. For each
+    /// resource, orch divides the amount that the project reserves by the cluster's total. The
+    /// largest result, divided by the setting `weight`, is the share. When replicas of equal
+    /// priority wait for a node, the project with the lowest share goes first.
     pub share: f64,
     /// For each resource, how much the project reserves and how much it may reserve. The keys are
     /// `cpu`, `memory`, `disk`, `gpu`, `replicas`, `jobs`, `volumes`, `messages` (bytes stored in
@@ -112,16 +114,17 @@ impl From<ProjectState> for ProjectRowState {
 pub struct QuotaRow {
     /// The amount that is reserved now.
     pub reserved: f64,
-    /// The amount that the project reserves beyond its guarantee. Replicas that use this amount can
-    /// be preempted, that is, stopped to make room for others. Reported only for `cpu`, `memory`,
-    /// `disk` and `gpu`.
+    /// The amount that the project reserves beyond its guarantee. orch may stop (preempt) the
+    /// replicas that exceed the guarantee, to make room for other replicas. Reported only for
+    /// `cpu`, `memory`, `disk` and `gpu`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub borrowed: Option<f64>,
     /// The project's guarantee for this resource, as it is configured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub guaranteed: Option<f64>,
-    /// The amount that is actually guaranteed at present. Guarantees shrink in proportion when the
-    /// cluster lacks capacity, for example while nodes are lost or draining.
+    /// The part of the project's configured guarantee that currently applies. When the cluster has
+    /// too little capacity for all guarantees, orch reduces every project's guarantee in
+    /// proportion. This can happen while nodes are lost or draining.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub guaranteed_now: Option<f64>,
     /// The most that the project may reserve of this resource.
@@ -145,25 +148,25 @@ pub struct ProjectStatus {
     /// The names of the admission policies that apply to the project's jobs. Such a policy has
     /// rules that a job must meet to be accepted.
     pub policies: Vec<String>,
-    /// The host names, URL paths, volumes and networks that this project owns, or that other
-    /// projects share with this project. Shared entries are listed first. The list may omit some
-    /// entries that are not shared.
+    /// The host names, URL paths, volumes and networks that this project may use. Each one is
+    /// either owned by this project, or shared with this project by another project. Shared entries
+    /// are listed first. If the list is long, some entries that are not shared are left out.
     #[serde(default)]
     pub names: Vec<NameRow>,
     /// The number of further host names, paths, volumes and networks that the project owns, but
     /// that this response does not list.
     #[serde(default)]
     pub more_names: u64,
-    /// The exceptions for existing jobs of the project. An exception lets a job keep a setting that
-    /// orch would refuse in a new job. The job already had the setting before the cluster began to
-    /// enforce permissions and to separate projects.
+    /// The settings that older jobs of the project may keep, although orch would refuse the same
+    /// settings in a new job. A job gets such an exception if the job already had the setting when
+    /// access control was turned on in the cluster.
     #[serde(default)]
     pub exceptions: Vec<ExceptionRow>,
 }
 
-/// The ownership of a name, in the status of a project. A name is a host name, a URL path, a
-/// volume, a network, or a shared job. Only one project can own a name. Another project can use the
-/// name only if the owner shares the name with that project.
+/// A name and the project that owns the name, in the status of a project. The name can be a host
+/// name, a URL path, or the name of a volume, a network or a shared job. Only one project can own a
+/// name. Other projects can use the name only if the owner shares the name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NameRow {
     /// The kind of the name.
@@ -173,9 +176,9 @@ pub struct NameRow {
     /// The project that owns the name. Empty if the owner has released the name, so that no project
     /// owns it.
     pub owner: String,
-    /// The other projects that may use the name, or `*` for all projects. The list is filled only
-    /// in the status of the project that owns the name. In the status of any other project, the
-    /// list is empty.
+    /// The other projects that may use the name, or `*` for all projects. Only the owning project's
+    /// status shows these projects. If you request the status of another project, the list is
+    /// empty.
     pub shared_with: Vec<String>,
 }
 
@@ -223,10 +226,10 @@ pub struct NameRequest {
     pub with: Option<String>,
 }
 
-/// An exception for one existing job, in the status of a project. An exception lets a job keep a
-/// setting that would be refused for a new job. The job already had the setting before the cluster
-/// began to enforce permissions and to separate projects. An example of such a setting is a host
-/// name that another project owns.
+/// A setting that an older job may keep, although orch would refuse the same setting in a new job.
+/// An example is the use of a host name that another project owns. A job gets such an exception if
+/// the job already had the setting when access control was turned on in the cluster. The exceptions
+/// are listed in the status of a project.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ExceptionRow {
     /// The job's project.
@@ -236,8 +239,9 @@ pub struct ExceptionRow {
     /// The setting that the job may keep, as a phrase about the job, for example
     /// `uses the network of the host`.
     pub keeps: String,
-    /// The permission that would be needed to submit a new job with the same setting. Empty if the
-    /// exception lets the job use something that another project owns, such as a host name.
+    /// The permission that a user would need to submit a new job with the same setting. Empty if
+    /// the exception is not about a permission, but about using something that another project
+    /// owns, such as a host name.
     pub permission: String,
 }
 
@@ -310,9 +314,11 @@ pub struct ProjectRequest {
     /// project's volume names also get a prefix, so they can't conflict with the volume names of
     /// other projects.
     pub isolate: Option<bool>,
-    /// Whether the project has its own namespace for app and job IDs in orch's Marathon-compatible
-    /// and Chronos-compatible APIs. If so, the project's tokens see only the IDs in that namespace.
-    /// Otherwise the project shares one namespace with other projects.
+    /// Whether the project has a separate namespace for IDs in orch's Marathon-compatible and
+    /// Chronos-compatible APIs. These APIs identify apps and jobs by IDs such as `/shop/web`. If
+    /// true, the project can use the same IDs as other projects, and a client with one of the
+    /// project's tokens sees only the project's IDs. If false, the project shares one namespace
+    /// with other projects.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub own_ids: Option<bool>,
     /// The project's guaranteed amount of each resource. This amount is available to the project
@@ -325,9 +331,9 @@ pub struct ProjectRequest {
     /// (bytes of images pushed to the cluster).
     #[schema(value_type = BTreeMap<String, Amount>)]
     pub max: BTreeMap<String, Option<Amount>>,
-    /// The project's weight when projects compete for capacity. The weight applies to capacity
-    /// beyond the amounts that are guaranteed to each project. A higher weight gives the project a
-    /// larger share.
+    /// The project's weight when projects compete for capacity. Each project first gets the
+    /// resources that its quota guarantees. When the remaining capacity is shared out, a project
+    /// with a higher weight gets more.
     pub weight: Option<u32>,
 }
 
