@@ -12,7 +12,8 @@ use super::time::Time;
 pub struct ProxyRow {
     /// The proxy's name.
     pub name: String,
-    /// The proxy's host, or the address on which it listens.
+    /// The address of the proxy: either the proxy's host, or the address on which the proxy
+    /// listens.
     pub address: String,
     /// The version of orch that the proxy runs.
     pub version: String,
@@ -30,8 +31,8 @@ pub struct ProxyRow {
     pub requests: f64,
     /// The proxy's ports.
     pub ports: Vec<ProxyPort>,
-    /// Descriptions of the proxy's problems, each with a remedy. For example, the proxy can't reach
-    /// a job, has not received a job's last change, or no longer reuses connections to a replica.
+    /// Descriptions of the proxy's problems, each with a remedy. One example is a job that the
+    /// proxy can't reach. Another is a change of a job that has not reached the proxy yet.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<String>,
 }
@@ -41,11 +42,13 @@ pub struct ProxyRow {
 pub struct ProxyList {
     /// The proxies that report their status.
     pub items: Vec<ProxyRow>,
-    /// The names of the proxies that have stopped reporting without signing off.
+    /// The names of the lost proxies. A proxy is lost if it no longer reports its status, and has
+    /// not told the servers that it is shutting down.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost: Vec<String>,
-    /// Warnings about proxies that run as jobs, but have not reported their status to the server
-    /// that sent this response. Each warning includes a remedy.
+    /// Warnings about missing status reports. A proxy can itself be run as an orch job. Each
+    /// warning is about such a proxy, from which the responding server has no status report. Each
+    /// warning includes a remedy.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
@@ -75,9 +78,9 @@ pub struct CertificateRow {
     /// Where the certificate comes from: `given` if an operator has supplied it, or `acme` if orch
     /// orders it from a certificate authority through the ACME protocol.
     pub origin: String,
-    /// The state of the certificate. While orch is obtaining or renewing the certificate, the value
-    /// is instead the state of orch's request to the certificate authority. The value is `skipped`
-    /// if orch requests no certificate for the host name.
+    /// The state of the certificate, such as `valid` or `expired`. The values `waiting` and
+    /// `failed` refer to orch's request to a certificate authority for a new or renewed
+    /// certificate. `skipped` means that orch requests no certificate for the host name.
     #[serde(default)]
     pub state: CertificateState,
     /// The authority that has signed the certificate.
@@ -98,10 +101,11 @@ pub struct CertificateRow {
 }
 
 open_enum! {
-    /// The state of a TLS certificate, or of orch's request for one from an ACME certificate
-    /// authority. `valid`: the certificate exists and is valid. `expired`: the certificate has
-    /// expired. `waiting`: the request is not finished. `failed`: the request has failed.
-    /// `skipped`: orch requests no certificate for this host name.
+    /// The state of the TLS certificate for a host name. orch can request certificates from a
+    /// certificate authority, through the ACME protocol. `valid`: the certificate exists and is
+    /// valid. `expired`: the certificate has expired. `waiting`: a requested certificate is not
+    /// issued yet. `failed`: the request for a certificate has failed. `skipped`: orch requests no
+    /// certificate for this host name.
     CertificateState {
         Valid = "valid",
         Expired = "expired",

@@ -3,9 +3,9 @@
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-/// A parameter that chooses how current a read must be. `linearizable` includes every write that
-/// was acknowledged before the read. `stale` returns the state of the answering server, which may
-/// lag.
+/// A parameter that chooses how up to date the data in the response must be. With `linearizable`,
+/// the data includes every write that was acknowledged before this request. With `stale`, the
+/// server returns its own copy of the data, which may lack the latest writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ConsistencyChoice {
@@ -23,7 +23,7 @@ pub enum ConsistencyChoice {
 pub struct ProjectRead {
     /// The project [default: default].
     pub project: Option<String>,
-    /// The consistency of the read [default: linearizable].
+    /// How up to date the returned data must be [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
@@ -32,7 +32,7 @@ pub struct ProjectRead {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct Read {
-    /// The consistency of the read [default: linearizable].
+    /// How up to date the returned data must be [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
@@ -43,7 +43,7 @@ pub struct Read {
 pub struct ListJobs {
     /// Only this project [default: all].
     pub project: Option<String>,
-    /// The consistency of the read [default: linearizable].
+    /// How up to date the returned data must be [default: linearizable].
     pub consistency: ConsistencyChoice,
     /// Maximum number of rows.
     pub limit: Option<usize>,
@@ -56,7 +56,7 @@ pub struct ListJobs {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct List {
-    /// The consistency of the read [default: linearizable].
+    /// How up to date the returned data must be [default: linearizable].
     pub consistency: ConsistencyChoice,
     /// Maximum number of rows.
     pub limit: Option<usize>,
@@ -72,7 +72,7 @@ pub struct ListZkSessions {
     /// Only sessions that were imported from a ZooKeeper ensemble, and whose clients have not
     /// reconnected to orch yet.
     pub waiting: bool,
-    /// The consistency of the read [default: linearizable].
+    /// How up to date the returned data must be [default: linearizable].
     pub consistency: ConsistencyChoice,
     /// Maximum number of rows.
     pub limit: Option<usize>,
@@ -85,7 +85,8 @@ pub struct ListZkSessions {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct UsageQuery {
-    /// Only allocations of this project. If absent: all projects, or `default` if `job` is given.
+    /// Only allocations of this project [default: all projects, but the project `default` if `job`
+    /// is given].
     pub project: Option<String>,
     /// Only allocations of this job.
     pub job: Option<String>,
@@ -94,7 +95,7 @@ pub struct UsageQuery {
     pub at: Option<String>,
     /// Also returns the history of the usage, beginning at this time (RFC 3339).
     pub since: Option<String>,
-    /// The consistency of the read [default: linearizable].
+    /// How up to date the returned data must be [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
@@ -132,8 +133,8 @@ pub struct PromQuery {
     pub query: String,
     /// The point in time: RFC 3339, or seconds since 1970 [default: now].
     pub time: Option<String>,
-    /// A timeout for the query, in seconds or as a duration such as 5s. The timeout can't be longer
-    /// than the default [default: 30s].
+    /// A timeout for the query, in seconds or as a duration such as 5s. The maximum is 30 seconds
+    /// [default: 30s].
     pub timeout: Option<String>,
     /// Maximum number of results [default: all].
     pub limit: Option<usize>,
@@ -152,8 +153,8 @@ pub struct PromRange {
     pub end: String,
     /// The interval between two points in time: seconds, or a duration such as 5m.
     pub step: String,
-    /// A timeout for the query, in seconds or as a duration such as 5s. The timeout can't be longer
-    /// than the default [default: 30s].
+    /// A timeout for the query, in seconds or as a duration such as 5s. The maximum is 30 seconds
+    /// [default: 30s].
     pub timeout: Option<String>,
     /// Maximum number of results [default: all].
     pub limit: Option<usize>,
@@ -170,8 +171,8 @@ pub struct PromSeries {
     pub start: Option<String>,
     /// Only series with samples until this time [default: now].
     pub end: Option<String>,
-    /// A timeout for the query, in seconds or as a duration such as 5s. The timeout can't be longer
-    /// than the default [default: 30s].
+    /// A timeout for the query, in seconds or as a duration such as 5s. The maximum is 30 seconds
+    /// [default: 30s].
     pub timeout: Option<String>,
     /// Maximum number of results [default: all].
     pub limit: Option<usize>,
@@ -184,7 +185,7 @@ pub struct PromSeries {
 pub struct ListVersions {
     /// The project [default: default].
     pub project: Option<String>,
-    /// The consistency of the read [default: linearizable].
+    /// How up to date the returned data must be [default: linearizable].
     pub consistency: ConsistencyChoice,
     /// Maximum number of rows.
     pub limit: Option<usize>,
@@ -201,7 +202,7 @@ pub struct ListVersions {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ListAllocations {
-    /// Only this project. If absent: all projects, or `default` if `job` is given.
+    /// Only this project [default: all projects, but the project `default` if `job` is given].
     pub project: Option<String>,
     /// Only this job.
     pub job: Option<String>,
@@ -210,7 +211,7 @@ pub struct ListAllocations {
     /// Whether to also list old allocations, which have ended and have been replaced by newer
     /// allocations.
     pub all: bool,
-    /// The consistency of the read [default: linearizable].
+    /// How up to date the returned data must be [default: linearizable].
     pub consistency: ConsistencyChoice,
     /// Maximum number of rows.
     pub limit: Option<usize>,
@@ -223,13 +224,13 @@ pub struct ListAllocations {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ListDeployments {
-    /// Only this project. If absent: all projects, or `default` if `job` is given.
+    /// Only this project [default: all projects, but the project `default` if `job` is given].
     pub project: Option<String>,
     /// Only this job.
     pub job: Option<String>,
     /// Only deployments that have not ended.
     pub active: bool,
-    /// The consistency of the read [default: linearizable].
+    /// How up to date the returned data must be [default: linearizable].
     pub consistency: ConsistencyChoice,
     /// Maximum number of rows.
     pub limit: Option<usize>,
@@ -242,13 +243,13 @@ pub struct ListDeployments {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ListRuns {
-    /// Only this project. If absent: all projects, or `default` if `job` is given.
+    /// Only this project [default: all projects, but the project `default` if `job` is given].
     pub project: Option<String>,
     /// Only this workflow.
     pub job: Option<String>,
     /// Only runs that have not ended.
     pub active: bool,
-    /// The consistency of the read [default: linearizable].
+    /// How up to date the returned data must be [default: linearizable].
     pub consistency: ConsistencyChoice,
     /// Maximum number of rows.
     pub limit: Option<usize>,
@@ -267,7 +268,7 @@ pub struct ReadEndpoints {
     pub port: Option<String>,
     /// Whether to keep the response open as a stream, and send each change of the endpoints.
     pub follow: bool,
-    /// The consistency of the read [default: linearizable].
+    /// How up to date the returned data must be [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
@@ -288,7 +289,7 @@ pub struct ListVariables {
     pub cluster: bool,
     /// Only variables whose path begins with this prefix.
     pub prefix: Option<String>,
-    /// The consistency of the read [default: linearizable].
+    /// How up to date the returned data must be [default: linearizable].
     pub consistency: ConsistencyChoice,
     /// Maximum number of rows.
     pub limit: Option<usize>,
@@ -301,8 +302,8 @@ pub struct ListVariables {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct Submit {
-    /// Whether to look up the jobs' image names at their registries again. Replicas whose image has
-    /// changed are then replaced.
+    /// Whether to check the container registries for newer images under the same names and tags. If
+    /// a job's image has changed, the job's replicas are replaced.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub pull: bool,
     /// Makes the submission conditional: it succeeds only if the job's current version is this
@@ -317,13 +318,13 @@ pub struct Submit {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct PlanQuery {
-    /// Whether to look up the jobs' image names at their registries again. Replicas whose image has
-    /// changed are then replaced.
+    /// Whether to check the container registries for newer images under the same names and tags. If
+    /// a job's image has changed, the job's replicas are replaced.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub pull: bool,
     /// The project for jobs whose job file names no project [default: default].
     pub project: Option<String>,
-    /// The consistency of the read [default: linearizable].
+    /// How up to date the returned data must be [default: linearizable].
     pub consistency: ConsistencyChoice,
     /// Whether the plan shows the passwords and file contents in the jobs' definitions. This needs
     /// the permission `write:job`.
@@ -339,7 +340,7 @@ pub struct PlanQuery {
 pub struct PlanReleaseQuery {
     /// The project for jobs whose job file names no project [default: default].
     pub project: Option<String>,
-    /// The consistency of the read [default: linearizable].
+    /// How up to date the returned data must be [default: linearizable].
     pub consistency: ConsistencyChoice,
     /// Whether the plan shows the passwords and file contents in the jobs' definitions. This needs
     /// the permission `write:job`.
@@ -376,7 +377,7 @@ pub struct ReadSpec {
     pub project: Option<String>,
     /// The version [default: the current one].
     pub version: Option<u64>,
-    /// The consistency of the read [default: linearizable].
+    /// How up to date the returned data must be [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
@@ -388,7 +389,7 @@ pub struct Exec {
     /// The command and its arguments. Repeat this query parameter for the command and for each
     /// argument, in order.
     pub command: Vec<String>,
-    /// The task [default: the first one].
+    /// The task's name [default: the replica's first task].
     pub task: Option<String>,
     /// Whether to allocate a terminal.
     pub tty: bool,
@@ -427,7 +428,7 @@ pub struct ReadFiles {
     /// The path of the file or directory to download. If the task is a host process, the path is
     /// relative to the task's directory.
     pub path: String,
-    /// The task [default: the first one].
+    /// The task's name [default: the replica's first task].
     pub task: Option<String>,
     /// Whether to return only the metadata of the file or directory, without its contents.
     pub look: bool,
@@ -441,7 +442,7 @@ pub struct WriteFiles {
     /// The directory into which the tar stream is unpacked. If the task is a host process, the path
     /// is relative to the task's directory.
     pub path: String,
-    /// The task [default: the first one].
+    /// The task's name [default: the replica's first task].
     pub task: Option<String>,
 }
 
@@ -453,8 +454,8 @@ pub struct WriteFiles {
 pub struct Forward {
     /// The port number inside the container, or the port name in the job file.
     pub port: String,
-    /// The name of the task to connect to. Needed if the replica has several tasks and the port is
-    /// not published.
+    /// The name of the task to connect to. Needed if the replica has several tasks, and the port is
+    /// not published on the node.
     pub task: Option<String>,
 }
 
@@ -477,17 +478,17 @@ pub struct WriteVariable {
     /// of a project's variables.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub cluster: bool,
-    /// Whether the value is JSON instead of text. This matters for inheritance: a job inherits the
-    /// project's variables, and a project inherits the cluster's variables. A JSON object is merged
-    /// with the inherited object at the same path, and `null` removes an inherited value.
+    /// Whether the value is JSON instead of text. Jobs inherit variables from their project, and
+    /// projects inherit from the cluster. If you write a JSON object, it is merged with the
+    /// inherited object that has the same path. A JSON `null` removes an inherited value.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub json: bool,
     /// Whether to lock the variable. Projects and jobs that inherit a locked variable can't
     /// override the variable's value [default: the lock stays as it is].
     pub lock: Option<bool>,
-    /// Whether the response must list all deployments that this change starts. Changing a variable
-    /// can start deployments of the jobs that use the variable. If this is true and the deployments
-    /// are not known yet, the HTTP status is 503.
+    /// Changing a variable can start deployments of the jobs that use the variable. Set this to
+    /// true if you need the complete list of those deployments. If the list is not complete yet,
+    /// the variable is still changed, but the response is HTTP 503. Then retry the request.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub deployments: bool,
 }
@@ -507,7 +508,7 @@ pub struct ReadVariable {
     /// of a project's variables.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub cluster: bool,
-    /// The consistency of the read [default: linearizable].
+    /// How up to date the returned data must be [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
@@ -529,9 +530,9 @@ pub struct RollbackVariable {
     /// The number of the revision to which the variable's value is reset [default: the revision
     /// before the latest].
     pub to: Option<u64>,
-    /// Whether the response must list all deployments that this change starts. Changing a variable
-    /// can start deployments of the jobs that use the variable. If this is true and the deployments
-    /// are not known yet, the HTTP status is 503.
+    /// Changing a variable can start deployments of the jobs that use the variable. Set this to
+    /// true if you need the complete list of those deployments. If the list is not complete yet,
+    /// the variable is still changed, but the response is HTTP 503. Then retry the request.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub deployments: bool,
 }
@@ -543,7 +544,7 @@ pub struct RollbackVariable {
 pub struct SaveSnapshot {
     /// The only project to include in the snapshot. If absent, the snapshot has the whole cluster.
     pub project: Option<String>,
-    /// The consistency of the read [default: linearizable].
+    /// How up to date the returned data must be [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
@@ -554,8 +555,8 @@ pub struct SaveSnapshot {
 pub struct RestoreSnapshot {
     /// The only project to restore from the snapshot; others stay as they are.
     pub project: Option<String>,
-    /// Whether to restore the snapshot even if the keys that encrypted its secrets are lost.
-    /// Everything that was encrypted with those keys stays unreadable.
+    /// Whether to restore the snapshot even if encryption keys are lost. The secrets in a snapshot
+    /// are encrypted. Everything that was encrypted with a lost key stays unreadable.
     pub without_keyring: bool,
     /// Whether to leave the cluster's ZooKeeper data out of the restore. If true, the cluster's
     /// current znodes, ZooKeeper sessions and ZooKeeper migrations stay unchanged.
@@ -579,9 +580,9 @@ pub struct RestoreSnapshot {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct EventsQuery {
-    /// Only events whose number (the field `index`) is greater than this value. Without this
-    /// parameter, a stream has only new events, and a request with `follow=false` gets all stored
-    /// events.
+    /// Only events whose number (the field `index`) is greater than this value. By default, a
+    /// stream sends only new events. If streaming is turned off with `follow=false`, the default is
+    /// all stored events.
     pub since: Option<u64>,
     /// Only events since this time (RFC 3339).
     pub since_time: Option<String>,
@@ -615,8 +616,8 @@ pub struct EventsQuery {
     /// The maximum number of events to return. It applies only if streaming is turned off with
     /// `follow=false`.
     pub limit: Option<usize>,
-    /// The consistency of the read. It applies only if streaming is turned off with `follow=false`
-    /// [default: linearizable].
+    /// How up to date the returned data must be. This parameter applies only if streaming is turned
+    /// off with `follow=false` [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
@@ -640,7 +641,7 @@ pub struct ReadZkNode {
     pub path: Option<String>,
     /// Whether to return only the bytes of the znode's data, without its metadata.
     pub raw: bool,
-    /// The consistency of the read [default: linearizable].
+    /// How up to date the returned data must be [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
@@ -693,7 +694,7 @@ pub struct RemoveZkNode {
 pub struct ListZkChildren {
     /// The path of the znode [default: /].
     pub path: Option<String>,
-    /// The consistency of the read [default: linearizable].
+    /// How up to date the returned data must be [default: linearizable].
     pub consistency: ConsistencyChoice,
     /// Maximum number of rows.
     pub limit: Option<usize>,
@@ -713,7 +714,7 @@ pub struct ReadZkTree {
     pub depth: Option<u32>,
     /// Maximum number of rows [default: 1000].
     pub limit: Option<usize>,
-    /// The consistency of the read [default: linearizable].
+    /// How up to date the returned data must be [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
@@ -725,7 +726,7 @@ pub struct ReadZkTree {
 pub struct DumpZk {
     /// The path of the topmost znode [default: /].
     pub path: Option<String>,
-    /// The consistency of the read [default: linearizable].
+    /// How up to date the returned data must be [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
@@ -750,8 +751,8 @@ pub struct WatchZk {
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ZkRowsQuery {
-    /// The import's current generation, as shown in the import's status. The generation is a
-    /// counter that increases whenever the import starts over.
+    /// Pass the value of `generation` from the import's status. That value is a counter, which
+    /// increases whenever the import starts over.
     pub generation: u64,
     /// The number of the first chunk in the body.
     #[serde(default)]
@@ -763,10 +764,10 @@ pub struct ZkRowsQuery {
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ZkTransactionsQuery {
-    /// The import's current generation, as shown in the import's status. The generation is a
-    /// counter that increases whenever the import starts over.
+    /// Pass the value of `generation` from the import's status. That value is a counter, which
+    /// increases whenever the import starts over.
     pub generation: u64,
-    /// The ID (zxid) of the last ZooKeeper transaction that the import's copy already contains, for
-    /// example `0x1f`. The transactions in the body are those that follow it.
+    /// The ID (zxid) of the last ZooKeeper transaction that was already applied to the copied tree,
+    /// for example `0x1f`. The request's body has the transactions after that one.
     pub after: String,
 }

@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// A request to rebalance the cluster. Rebalancing moves replicas to other nodes, to improve how
-/// the replicas are packed and spread.
+/// A request to rebalance the cluster. Rebalancing moves replicas to other nodes, if that improves
+/// the distribution of replicas over the nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RebalanceRequest {
@@ -20,7 +20,7 @@ pub struct RebalanceRequest {
 /// nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RebalanceReply {
-    /// Whether the moves were only computed.
+    /// Whether this was a dry run, in which the moves were planned but no replica was moved.
     pub dry_run: bool,
     /// The moves, best first; empty if placement can't be improved.
     pub moves: Vec<MoveRow>,

@@ -33,19 +33,20 @@ pub struct ReleaseRequest {
     /// fails. The undo returns the jobs to their earlier definitions.
     #[serde(default)]
     pub atomic: bool,
-    /// Whether to look up the jobs' image names at their registries again. Replicas whose image has
-    /// changed are then replaced.
+    /// Whether to check the container registries for newer images under the same names and tags. If
+    /// a job's image has changed, the job's replicas are replaced.
     #[serde(default)]
     pub pull: bool,
-    /// The exact images to use, for images that were pushed to the cluster beforehand. Each key is
-    /// an image name. The value maps each platform to the digest that the push returned. These
-    /// digests apply to the jobs of the project that owns the image. The jobs use these digests
-    /// even if another image has since been pushed under the same name.
+    /// Pins images to exact digests. This is for images that you have pushed to the cluster before
+    /// this request. Each key is an image name. Each value maps a platform to the digest that your
+    /// push returned. The jobs then use your image, even if someone has since pushed another image
+    /// under the same name. A pushed image belongs to a project, and is pinned only for that
+    /// project's jobs.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub pushed: BTreeMap<String, BTreeMap<String, String>>,
     /// Makes the request conditional: it succeeds only if the job's current version is this number.
-    /// With 0, the job must not exist yet. The request must submit exactly one job, stop no jobs,
-    /// and not ask for an automatic undo (`atomic`).
+    /// With 0, the job must not exist yet. This field is allowed only if the request submits
+    /// exactly one job. It can't be combined with `removes` or `atomic`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub if_version: Option<u64>,
 }
@@ -76,8 +77,8 @@ pub struct SubmittedRelease {
     pub project: String,
     /// The release's number in its project.
     pub number: u64,
-    /// Whether this request created the release. If false, an earlier submission of the same jobs
-    /// created it, and that release continues.
+    /// Whether this request created a new release. If false, the same jobs were already submitted
+    /// earlier, and the response identifies the release of that earlier submission.
     pub created: bool,
 }
 
@@ -99,9 +100,10 @@ pub struct PlannedRemoval {
     pub project: String,
     /// The job's name in its project.
     pub job: String,
-    /// Whether this job would be stopped early, before the release's other jobs are up. That
-    /// happens if this job was never up, or holds something that another job of the release needs,
-    /// such as a port. Normally, this job would be stopped only after the other jobs are up.
+    /// Whether this job would be stopped early. Normally, a release first waits until the submitted
+    /// jobs are running successfully. This job is stopped early if a submitted job needs one of
+    /// this job's resources, such as a port. This job is also stopped early if it has never run
+    /// successfully.
     pub early: bool,
     /// When the job would stop, and why, for example `would stop when the other jobs are up`.
     pub message: String,
@@ -123,14 +125,15 @@ pub struct ReleaseRow {
     /// Whether the cluster automatically undoes the whole release if one of the release's jobs
     /// fails. The undo returns the jobs to their earlier definitions.
     pub atomic: bool,
-    /// The release's state. A release in progress is `deploying`, or `blocked` while a job has
-    /// failed or waits for an operator. An ended release is `succeeded`, `failed` or `superseded`.
-    /// `superseded` means that one of the jobs got another definition before the release ended.
+    /// The release's state. A release in progress is `deploying` or `blocked`. `blocked` means that
+    /// one of the release's jobs has failed or waits for an operator. An ended release is
+    /// `succeeded`, `failed` or `superseded`. `superseded` means that one of the jobs was changed
+    /// again before the release ended.
     pub state: ReleaseState,
     /// The reason why the release is in its current state, in one line. It may be empty.
     pub message: String,
-    /// Whether the cluster is about to undo this release, because one of its jobs has failed and
-    /// the release was submitted with automatic undo (`atomic`).
+    /// Whether the cluster is about to undo this release automatically. That happens when a job of
+    /// the release fails, if the release was submitted with the option `atomic`.
     pub undoing: bool,
     /// If this release is an undo, the number of the earlier release that it undoes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -143,14 +146,14 @@ pub struct ReleaseRow {
     /// release, or if the cluster no longer keeps it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undo_state: Option<ReleaseState>,
-    /// The reason why an undo did not take place. If this release has failed and was submitted with
-    /// automatic undo (`atomic`), the text says why the cluster did not undo the release. If this
-    /// release is itself an undo, the text says why a job could not return to its earlier
-    /// definition.
+    /// The reason why the cluster could not undo something. There are two cases. In the first, this
+    /// release has failed, and its automatic undo (the option `atomic`) was refused. In the second,
+    /// this release is itself an undo, and one job could not return to its earlier definition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undo_refusal: Option<String>,
     /// The jobs whose progress the release tracks. The list has every job that the release changed.
-    /// The list also has each unchanged job that was not up yet when the release was submitted.
+    /// A job that was submitted without a change is listed only if that job was not yet running
+    /// successfully at the time.
     pub jobs: Vec<ReleaseJobRow>,
     /// The jobs that the release was asked to stop.
     pub removals: Vec<RemovalRow>,
@@ -162,7 +165,7 @@ pub struct ReleaseRow {
 open_enum! {
     /// The state of a release, in a response. A release is a submission of several jobs as one
     /// unit. The release is `blocked` while a job has failed or waits for an operator; a retry can
-    /// still make it succeed. The release is `superseded` if one of its jobs got another definition
+    /// still make it succeed. The release is `superseded` if one of its jobs was changed again
     /// before the release ended.
     ReleaseState {
         Deploying = "deploying",
@@ -187,18 +190,18 @@ pub struct ReleaseJobRow {
     /// new or stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<u64>,
-    /// The version of the job that the release deploys. If the release left the job's definition
-    /// unchanged, or is an undo, the value is the earlier version with which that definition was
-    /// submitted.
+    /// The job version that this release deploys. A release can deploy a definition that the job
+    /// has had before, because the job is unchanged or because the release is an undo. The value is
+    /// then the number of the version that introduced that definition.
     pub after: u64,
     /// The job's current version; absent if it was deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
-    /// How far the job has got with deploying the definition that the release submitted.
+    /// The progress of the job's deployment in this release.
     pub state: ReleaseJobState,
-    /// Whether an undo has postponed this job's return to the earlier definition. That happens if
-    /// this job must keep serving load balancer routes until another job is up and can take over
-    /// the routes.
+    /// Whether the undo of this job is postponed. An undo can move a host name at the load balancer
+    /// from this job back to another job. Until that other job is running successfully, this job
+    /// keeps its current version and continues to serve the host name.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deferred: bool,
     /// The number of healthy replicas that run the definition that the release submitted.
@@ -217,8 +220,8 @@ pub struct ReleaseJobRow {
 open_enum! {
     /// The progress of one job of a release, in a response. A release is a submission of several
     /// jobs as one unit. `up`: the submitted definition is deployed, or a batch job has completed.
-    /// `reverted`: the job has automatically returned to an earlier version. `redefined`: a caller
-    /// or an undo of the release has given the job another definition.
+    /// `reverted`: the job has automatically returned to an earlier version. `redefined`: the job
+    /// was changed again after this release, either by a later request or by undoing the release.
     ReleaseJobState {
         Up = "up",
         Deploying = "deploying",
@@ -237,10 +240,11 @@ pub struct RemovalRow {
     pub job: String,
     /// Whether the release has stopped the job.
     pub state: RemovalState,
-    /// Why the job was stopped. `replaced`: the release's other jobs are up. `never_up`: this job
-    /// had never been up. The values `port`, `volume`, `host_path`, `device`, `host_name`, `quota`
-    /// and `capacity` each name a resource. This job was stopped early because another job of the
-    /// release needed that resource.
+    /// Why the release stopped this job. `replaced` is the normal case: the jobs that the release
+    /// submitted are running successfully. `never_up` means that this job had never run
+    /// successfully, so it was stopped early. Any other value means that this job was stopped early
+    /// to free a resource for a submitted job. The value names the resource: `port`, `volume`,
+    /// `host_path`, `device`, `host_name`, `quota` or `capacity`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<String>,
     /// A sentence that says whether the release has stopped the job. If the release has ended and
@@ -252,8 +256,8 @@ open_enum! {
     /// The progress of stopping a job as part of a release. A release is a submission of several
     /// jobs as one unit, and can also stop jobs. `pending`: the job will stop when the release's
     /// other jobs are up. `stopped`: the release has stopped the job. `left_undone`: the release
-    /// has ended, and the job still runs. `cancelled`: the job was submitted again or stopped by
-    /// other means, or the release was undone.
+    /// has ended without stopping the job. `cancelled`: the release no longer needs to stop the
+    /// job. Someone has submitted the job again, stopped the job separately, or undone the release.
     RemovalState {
         Pending = "pending",
         Stopped = "stopped",
@@ -290,7 +294,8 @@ pub struct UndoReply {
     /// The jobs that the undo stops, because the undone release had added them. These jobs are
     /// stopped last, after the other jobs have returned to their earlier versions and are up.
     pub stops: Vec<String>,
-    /// The jobs that have their earlier definition already.
+    /// The jobs that the undo need not change, because they already have the definition from before
+    /// the release.
     pub unchanged: Vec<String>,
     /// Warnings, for example about a secret that has changed since the undone release.
     pub warnings: Vec<String>,
@@ -308,9 +313,9 @@ pub struct UndoReturn {
     pub r#type: String,
     /// The earlier version whose definition the job gets back.
     pub to: u64,
-    /// The new version of the job that the undo creates, as a copy of the earlier definition.
-    /// Absent in a dry run. Also absent if the undo of this job is postponed until another job can
-    /// take over this job's load balancer routes.
+    /// The number of the job's new version. The undo creates this version by copying the earlier
+    /// definition. Absent in a dry run. Also absent if the undo of this job is postponed, because
+    /// the job must keep serving a host name until another job can take over.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
 }

@@ -10,9 +10,9 @@ use super::open_enum::open_enum;
 /// since another cluster may still do that work. `POST /v1/snapshot/resume` resumes the work.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RestorePauseStatus {
-    /// Whether the snapshot was restored as a drill on a test cluster. After a normal restore,
-    /// alert notifications resume as soon as a new agent joins the cluster. After a drill, the
-    /// notifications stay paused even then.
+    /// Whether the snapshot was restored only for practice, on a test cluster. If true, alert
+    /// notifications stay paused until you resume them. If false, paused alert notifications also
+    /// resume automatically when a new agent joins the cluster.
     pub rehearsal: bool,
     /// The paused work, by kind; empty if nothing is paused.
     pub items: Vec<PausedWork>,
@@ -32,8 +32,8 @@ impl RestorePauseStatus {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PausedWork {
     pub kind: PausedWorkKind,
-    /// The names of what is paused, for example the names of workflows. Empty if the paused work is
-    /// the ordering of certificates, or the export of the audit log and traces.
+    /// The names of what is paused, for example the names of workflows. Empty for two kinds of work
+    /// that have no names: requesting TLS certificates, and exporting the audit log and traces.
     pub names: Vec<String>,
     /// A line for display that names the kind of work and the first few paused objects.
     pub message: String,
@@ -46,13 +46,13 @@ open_enum! {
     /// ordering TLS certificates through ACME. `exports` means sending out the audit log and
     /// traces.
     PausedWorkKind {
-        /// Notifications about alerts, and the regular heartbeat requests to outside monitoring
-        /// services.
+        /// Sending to the receivers of alerts. This covers alert notifications, and the regular
+        /// heartbeat requests that orch sends to outside monitoring services.
         Receivers = "receivers",
         Backups = "backups",
         Pools = "pools",
-        /// Deployments from Git repositories. The pause also covers previews, which are temporary
-        /// deployments of branches, and the sending of reports about deployments.
+        /// Deploying from Git repositories, including temporary deployments of branches (previews).
+        /// Notifications about the results of these deployments are paused too.
         Sources = "sources",
         /// The schedules, steps and notifications of workflows.
         Workflows = "workflows",

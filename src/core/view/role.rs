@@ -73,9 +73,9 @@ pub struct IssuerSettings {
     /// The scopes that a login asks for beside `openid` [default: email, profile].
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub scopes: Vec<String>,
-    /// The value that the claim `aud` must have when a program sends one of this issuer's JWTs
-    /// directly to the API. If no value is set, the API does not accept JWTs that are sent this
-    /// way.
+    /// The required value of the claim `aud`, for programs such as CI jobs. Such a program does not
+    /// log in, but authenticates to the API with a JWT from this issuer. If this setting is absent,
+    /// the API does not accept such JWTs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub audience: Option<String>,
     /// The claim with the user's name [default: sub].
@@ -84,8 +84,9 @@ pub struct IssuerSettings {
     /// The claim with the user's groups [default: groups].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub groups_claim: Option<String>,
-    /// The separator between group names, if the claim with the user's groups is a single string
-    /// [default: the string is one group].
+    /// The separator between group names. This is for issuers that send all of a user's groups in
+    /// one string, instead of a list. Without a separator, the whole string counts as the name of
+    /// one group.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub groups_separator: Option<String>,
     /// The claims that each of the issuer's tokens must have. Each key is the name of a claim. The
@@ -104,8 +105,8 @@ pub struct IssuerSettings {
 /// trusts. An issuer is either an OpenID Connect provider or a CA of client certificates.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct IssuerRow {
-    /// The issuer's name, which role bindings use as ISSUER in `user:ISSUER/NAME` and
-    /// `group:ISSUER/NAME`.
+    /// The issuer's name. When you grant a role to one of the issuer's users or groups, this name
+    /// is the ISSUER in `user:ISSUER/NAME` or `group:ISSUER/NAME`.
     pub name: String,
     /// The issuer's settings.
     pub settings: IssuerSettings,
@@ -169,7 +170,8 @@ pub struct LoginFinished {
     /// The API token that was created for the user by this login.
     #[serde(flatten)]
     pub created: TokenCreated,
-    /// A warning that the login's token may lack some of the user's groups, with the reason.
+    /// A warning that orch has found no groups for the user in this login, with the reason. Roles
+    /// that are granted to the user's groups then don't apply to the new API token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }

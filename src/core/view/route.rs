@@ -18,22 +18,23 @@ pub struct RouteRow {
     /// How proxies handle the route's traffic, for example `http`. The job file sets this with the
     /// route's key `mode`.
     pub mode: String,
-    /// Where clients reach the route on the proxies. Each entry is a host name with a path, or a
-    /// port of the proxies, written like `port 10000`.
+    /// The addresses at which the proxies accept the route's traffic. An entry is either a host
+    /// name followed by a path, or a port number in the form `port 10000`.
     pub places: Vec<String>,
     /// The route's URLs. Each key is a host name of the route, followed by the path. The value is
-    /// the full URL for that host name and path. A URL is listed only while a proxy serves the URL.
+    /// the full URL for that host name and path. A URL that no proxy currently serves is left out.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub urls: BTreeMap<String, String>,
-    /// The names of the groups of proxies that serve the route. A proxy joins a group by being
-    /// started with the flag `--proxy-group`. A proxy without that flag serves all routes.
+    /// The proxy groups to which the route is assigned. A proxy in a group serves only that group's
+    /// routes. The proxy's flag `--proxy-group` sets the group. A proxy without that flag serves
+    /// all routes.
     pub groups: Vec<String>,
     /// The traffic rules that the job file sets for the route. Each is named by its key in the job
     /// file, for example `rate_limit`.
     pub rules: Vec<String>,
     /// The number of replicas that receive the route's traffic.
     pub ready: u32,
-    /// The reasons why the route is not served everywhere, for example a port that a proxy can't
-    /// open.
+    /// The problems that keep proxies from serving the route. For example, a proxy can't open the
+    /// route's port.
     pub problems: Vec<String>,
 }

@@ -35,13 +35,13 @@ pub struct RunRow {
     pub paused: bool,
     /// The reason why the run is in its state, or what it waits for; may be empty.
     pub message: String,
-    /// A stable, machine-readable code for the reason for the current state, if that reason has a
-    /// code.
+    /// A stable, machine-readable code that says why the current state was reached. Absent if the
+    /// reason has no code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
-    /// The explanation of the current state, without a suggested command. The full explanation is
-    /// in the field `message`, and may end with a command that the user can enter to continue the
-    /// run. This field is present only if `message` ends with such a command.
+    /// A shorter form of the field `message`, which explains the current state. `message` may end
+    /// by suggesting a command that continues the run. This field has the same text without that
+    /// suggestion. Absent if `message` suggests no command.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
     /// What started the run: `hand` (a manual request), `schedule`, `webhook`, `run` (another run),
@@ -110,8 +110,8 @@ pub struct RunStatus {
     pub outputs: BTreeMap<String, Value>,
     /// The run's steps, in the order of the job file.
     pub tree: Vec<StepRow>,
-    /// The amounts that the run and the run's steps have spent. Each amount is listed with the
-    /// budget that applies. A budget limits what runs of workflows may spend.
+    /// What the run and its steps have spent on computing resources and paid APIs. Each entry also
+    /// shows the spending limit (budget), if one applies.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub spending: Vec<Spending>,
     /// The hash of the latest entry in the run's ledger. The ledger is a hash-chained log of what
@@ -132,13 +132,13 @@ pub struct StepRow {
     pub state: StepRowState,
     /// The reason why the step is in its state, or what it waits for; may be empty.
     pub message: String,
-    /// A stable, machine-readable code for the reason for the current state, if that reason has a
-    /// code.
+    /// A stable, machine-readable code that says why the current state was reached. Absent if the
+    /// reason has no code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
-    /// The explanation of the current state, without a suggested command. The full explanation is
-    /// in the field `message`, and may end with a command that the user can enter to continue the
-    /// run. This field is present only if `message` ends with such a command.
+    /// A shorter form of the field `message`, which explains the current state. `message` may end
+    /// by suggesting a command that continues the run. This field has the same text without that
+    /// suggestion. Absent if `message` suggests no command.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
     /// A command that the user can enter to let the step continue, if orch suggests one.
@@ -150,8 +150,9 @@ pub struct StepRow {
     pub last_failure: Option<String>,
     /// The names of the steps that this step depends on.
     pub needs: Vec<String>,
-    /// If the step waits for an approval or a signal: the names of the values that the approval or
-    /// signal must provide, each with its type.
+    /// The values that you must supply when you approve this step or send it a signal through the
+    /// API. Each key is the name of a value, and maps to the value's type. This applies only to
+    /// steps that wait for an approval or a signal.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub answers: BTreeMap<String, String>,
     /// The number of the step's cells; 1 without a matrix.
@@ -160,8 +161,8 @@ pub struct StepRow {
     pub cells_ended: u32,
     /// The number of cells that have failed.
     pub cells_failed: u32,
-    /// The step's cells, at most 200; those that have not succeeded come first. A step without a
-    /// matrix has exactly one.
+    /// The step's cells. The list shows at most 200, and begins with the cells that have not
+    /// succeeded. A step without a matrix has exactly one cell.
     pub shown: Vec<CellRow>,
     /// The time when the step was first allowed to start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -174,8 +175,8 @@ pub struct StepRow {
 open_enum! {
     /// What a step of a workflow does. `task` runs a container or process, `job` starts or deploys
     /// another job, and `publish` sends a message to a topic (a message queue). The others wait:
-    /// `approve` for an approval, `signal` for a signal sent through the API, `sleep` for a time,
-    /// and `check` for a condition.
+    /// `approve` for an approval, `signal` for a signal sent through the API, `sleep` for time to
+    /// pass, and `check` for a condition to become true.
     StepKind {
         Task = "task",
         Job = "job",
@@ -201,8 +202,9 @@ impl From<&GateCondition> for StepKind {
 open_enum! {
     /// The state of a step in a run of a workflow, or of one cell of the step. A cell is the step's
     /// execution for one combination of the values in its `matrix`. `pending`: earlier steps have
-    /// not ended. `queued`: the step waits for a node, or for other steps in its `concurrency`
-    /// group to end. `waiting`: the step waits for an answer, a condition or a time.
+    /// not ended. `queued`: the step waits for room on a node, or for its turn under a limit on
+    /// simultaneous steps (the key `concurrency`). `waiting`: the step waits for an answer, a
+    /// condition or a time.
     StepRowState {
         Pending = "pending",
         Queued = "queued",
@@ -247,13 +249,13 @@ pub struct CellRow {
     pub state: StepRowState,
     /// The reason why the cell is in its state, or what it waits for; may be empty.
     pub message: String,
-    /// A stable, machine-readable code for the reason for the current state, if that reason has a
-    /// code.
+    /// A stable, machine-readable code that says why the current state was reached. Absent if the
+    /// reason has no code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
-    /// The explanation of the current state, without a suggested command. The full explanation is
-    /// in the field `message`, and may end with a command that the user can enter to continue the
-    /// run. This field is present only if `message` ends with such a command.
+    /// A shorter form of the field `message`, which explains the current state. `message` may end
+    /// by suggesting a command that continues the run. This field has the same text without that
+    /// suggestion. Absent if `message` suggests no command.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
     /// The question that the cell's running task has asked. The task waits for the answer.
@@ -267,12 +269,12 @@ pub struct CellRow {
     /// The node of the last attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
-    /// The outcome of looking for a cached result of the cell; only if its step has the key `cache`
-    /// in the job file.
+    /// Whether orch found a cached result that it could reuse instead of executing this cell.
+    /// Present only if the job file turns on caching for the step, with the key `cache`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cache: Option<CacheStatus>,
-    /// The job version or workflow run that this cell has started. Present only if the step starts
-    /// another job or workflow, and only while the cell is running.
+    /// A step can start another job or workflow. This field then names the version of that job, or
+    /// the run of that workflow. Present only while the cell is running.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,
     /// The cell's outputs, for later steps.
@@ -300,9 +302,9 @@ pub struct Ledger {
 pub struct LedgerRow {
     /// The time of the entry.
     pub at: Time,
-    /// The name of the step that the entry is about. If the step executes once for each combination
-    /// of values in a `matrix`, the number of the execution is included. Absent if the entry is
-    /// about the whole run.
+    /// The name of the step that the entry is about. A step with a `matrix` executes several times,
+    /// with different values. For such a step, the name is followed by the number of the execution.
+    /// Absent if the entry is about the whole run.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub step: String,
     /// The kind of the entry: what happened, in one word.
@@ -313,7 +315,8 @@ pub struct LedgerRow {
     /// The details of what happened, in words. It may be empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub text: String,
-    /// A stable, machine-readable code for the details of what happened, if they have a code.
+    /// A stable, machine-readable code for the entry's message (the field `text`). Absent if the
+    /// message has no code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
     /// The SHA-256 digest that is calculated over two inputs: the previous entry's hash, and this
@@ -357,10 +360,11 @@ pub struct AnswerRequest {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct QuestionRow {
     /// The step that has asked. Send this value as `step` in the request that answers the question.
-    /// If the step executes once for each combination of values in a `matrix`, the value includes
-    /// the number of the execution, for example `test.2`.
+    /// A step with a `matrix` executes several times, with different values. For such a step, the
+    /// name is followed by the number of the execution, as in `test.2`.
     pub step: String,
-    /// The question's name. The request that answers it uses this name as the key in its `answers`.
+    /// The question's name. To answer the question, send a request whose field `answers` maps this
+    /// name to your answer.
     pub name: String,
     /// The type of the answer's value.
     #[serde(rename = "type")]
@@ -421,7 +425,7 @@ pub struct ControlRuns {
 /// run meanwhile.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RunSkipped {
-    /// The run's state; always `skipped`.
+    /// Always `skipped`, which means that no run was started.
     pub state: RunSkippedState,
     /// The reason why no run was started.
     pub message: String,

@@ -19,10 +19,11 @@ pub struct SalvagedSnapshot {
 pub struct SalvageReport {
     /// Which entries of the server's Raft log are lost.
     pub missing: MissingWrites,
-    /// The number of log entries that are included in the state, although they are not known to be
-    /// committed.
+    /// The number of unconfirmed Raft log entries in the state that was read. An entry is
+    /// unconfirmed if it is unknown whether a majority of the servers has stored that entry.
     pub unconfirmed_entries: u64,
-    /// The other servers of the cluster, which may have later entries.
+    /// The cluster's other servers. Their Raft logs may have newer entries than the stopped
+    /// server's log.
     pub other_servers: Vec<String>,
     /// The damage that was found, as sentences.
     pub damage: Vec<String>,
@@ -35,15 +36,14 @@ pub struct SalvageReport {
 pub enum MissingWrites {
     /// No entry is lost. The state that was read includes every entry that the server has stored.
     Nothing,
-    /// Entries are lost, or the end of the log can't be verified.
+    /// Some log entries are lost, or orch can't verify that the log is complete.
     Entries {
         /// The index of the first log entry that is missing from the state that was read.
         from: u64,
-        /// The number of lost log entries. Null if the number is unknown. An unknown number may
-        /// also be zero.
+        /// The number of lost log entries. Null if it is unknown how many entries are lost, if any.
         count: Option<u64>,
     },
-    /// No state can be read.
+    /// Everything is lost: none of the cluster's state can be read from the data directory.
     Everything,
 }
 
@@ -69,9 +69,9 @@ pub struct RecoveryReport {
 /// stopped server.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct CompletedRecovery {
-    /// The Raft log index from which the recovered cluster continues. The recovered cluster also
-    /// uses this number as its Raft term.
+    /// The number at which the recovered cluster's Raft log continues. The cluster uses this one
+    /// number both as the log index and as the Raft term (the election counter).
     pub number: u64,
-    /// The directory with the old log and snapshots.
+    /// The directory that keeps the server's Raft log and snapshots from before the recovery.
     pub kept_in: String,
 }

@@ -42,7 +42,7 @@ pub struct SecretWritten {
     /// The jobs that are told about the new value by a signal, such as SIGHUP. The replicas of
     /// these jobs keep running.
     pub signalled: Vec<String>,
-    /// The deployments that bring the value to jobs; absent if there are none.
+    /// The deployments that update jobs to the secret's new value. Absent if there are none.
     #[serde(default, skip_serializing_if = "ValueDeployments::is_empty")]
     pub deployments: ValueDeployments,
 }
@@ -89,8 +89,9 @@ pub struct OfSecret {
 pub struct WriteSecret {
     /// The secret's project [default: default].
     pub project: Option<String>,
-    /// Whether the response must list every deployment that brings the new value to a job. If so,
-    /// the HTTP status is 503 while those deployments are not known yet.
+    /// Changing a secret can start deployments of the jobs that use the secret. Set this to true if
+    /// you need the complete list of those deployments. If the list is not complete yet, the secret
+    /// is still written, but the response is HTTP 503. Then retry the request.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub deployments: bool,
 }
@@ -111,8 +112,8 @@ pub struct ReadSecret {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct Rekey {
-    /// Whether to rotate the key even if earlier encryption keys are lost on all servers. The
-    /// cluster then stops requiring the lost keys. Secrets that were encrypted with a lost key stay
-    /// unreadable, and are reported as lost.
+    /// Whether to rotate the key even if some earlier encryption keys are lost, meaning that no
+    /// server has them. The cluster then continues without the lost keys. Secrets that were
+    /// encrypted with a lost key stay unreadable, and are reported as lost.
     pub without_keyring: bool,
 }

@@ -34,9 +34,9 @@ pub struct ServerRow {
     pub reachable: bool,
     /// The server's version; absent if it is unreachable.
     pub version: Option<String>,
-    /// The newest version of the cluster's storage format that the server supports; absent if the
-    /// server is unreachable. Release 0.5 supports format 5. The cluster uses the newest format
-    /// that all servers support.
+    /// The newest storage format that this server supports. The format in which servers store the
+    /// cluster's state has a version number, such as 5 for orch 0.5. The cluster uses the newest
+    /// format that all servers support. Absent if the server is unreachable.
     #[serde(default)]
     pub format: Option<u32>,
     /// The address at which the server serves ZooKeeper clients without TLS, as `host:port`. Absent
@@ -49,20 +49,22 @@ pub struct ServerRow {
     pub zk_tls_addr: Option<String>,
     /// The milliseconds by which the server's clock is ahead of cluster time; negative if the
     /// server's clock is behind. Cluster time is the common clock that the leader keeps. Absent if
-    /// the server is unreachable, or runs an older release of orch.
+    /// the server is unreachable, or if its version of orch is too old to report the difference.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock_ahead_ms: Option<i64>,
-    /// Why the server is failing although it runs; absent if no fault is known.
+    /// The fault that keeps the running server from working properly. Absent if no fault is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault: Option<ServerFault>,
-    /// Why the server is failing although it runs, in words; absent if no fault is known.
+    /// A description of the fault that keeps the running server from working properly. Absent if no
+    /// fault is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault_message: Option<String>,
 }
 
 open_enum! {
-    /// Why a server is failing although it runs, in a response. `disk_stalled`: the server's disk
-    /// completes no write. `unreachable`: other servers can't connect to the server.
+    /// A fault that keeps a running server from working properly, in a response. `disk_stalled`:
+    /// writes to the server's disk don't finish. `unreachable`: other servers can't connect to the
+    /// server.
     ServerFault {
         DiskStalled = "disk_stalled",
         Unreachable = "unreachable",
@@ -94,12 +96,14 @@ pub struct TimeStatus {
     pub warnings: Vec<TimeWarning>,
 }
 
-/// A warning in the cluster's status. Either a wrong clock causes a problem, or the number of
-/// servers differs from the expected number, which the server flag `--expect` sets.
+/// A warning in the cluster's status. The warning is about a wrong clock, except in one case. It
+/// can also say that the cluster does not have the expected number of servers. The server flag
+/// `--expect` sets that number.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TimeWarning {
-    /// What the warning is about: `cluster time`, `clocks`, `authority` (the certificate authority)
-    /// or `servers` (their number).
+    /// What the warning is about: `cluster time` (the common clock that the leader keeps), `clocks`
+    /// (the clocks of the servers), `authority` (the cluster's certificate authority) or `servers`
+    /// (the number of servers).
     pub subject: String,
     /// The problem in words.
     pub sentence: String,
@@ -145,8 +149,8 @@ pub struct ChecksumReply {
     /// The checksum of the whole state, as 16 hexadecimal digits. Servers that have applied their
     /// Raft log up to the same entry must have the same checksum.
     pub checksum: String,
-    /// The version of the storage format that the cluster uses for its state. It is the newest
-    /// format that all servers support. Release 0.5 supports format 5.
+    /// The version of the storage format that the cluster uses for its state. The cluster uses the
+    /// newest format that all servers support. For example, orch 0.5 supports format 5.
     #[serde(default)]
     pub format: u32,
 }
@@ -165,22 +169,23 @@ pub struct RestoreReply {
     /// (DIGEST)`. No server is known to have these images, and a snapshot does not contain images.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub images_to_push: Vec<String>,
-    /// The number of sessions of ZooKeeper clients that the restore has ended. orch serves such
-    /// clients in place of ZooKeeper. Absent if the restore has changed no ZooKeeper data.
+    /// orch can act as a ZooKeeper server. This is the number of ZooKeeper client sessions that
+    /// were ended by the restore. Absent if the restore has changed no ZooKeeper data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zk_sessions_ended: Option<u64>,
-    /// The number of sessions of ZooKeeper clients that continue, because the restore has changed
-    /// no ZooKeeper data. orch serves such clients in place of ZooKeeper.
+    /// orch can act as a ZooKeeper server. This is the number of ZooKeeper client sessions that
+    /// stay open after the restore. Present only if the restore has changed no ZooKeeper data,
+    /// since such a change ends all sessions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zk_sessions_kept: Option<u64>,
-    /// The number of ZooKeeper sessions that the restore has ended, but whose clients may not know
-    /// that yet. Such a session may have owned ephemeral znodes, which are temporary entries in
-    /// ZooKeeper's tree, used for locks. Until the session's client reconnects or times out, no new
-    /// ephemeral znode can be created under the parents of those entries.
+    /// orch can act as a ZooKeeper server. This is the number of client sessions that the restore
+    /// has revoked. A revoked session has ended, but its client may still believe that it holds
+    /// ZooKeeper locks. So other clients can't take those locks until that client reconnects, or
+    /// the session times out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zk_sessions_revoked: Option<u64>,
-    /// Warnings about topics (message queues). Each of these topics differs from its state in the
-    /// snapshot, but the restore has left the topic unchanged.
+    /// Warnings about existing topics (message queues) that were not restored. The snapshot has
+    /// different contents for these topics, but the topics keep their current contents.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
     /// The work that is paused after the restore, such as notifications and backups. Such work is
@@ -202,12 +207,13 @@ pub struct ProgramReply {
     /// The SHA-256 of the program that the server runs.
     pub sha256: String,
     /// The CPU architecture of the executable, such as `x86_64` or `aarch64`. Absent if the server
-    /// runs release 0.4.0 or earlier.
+    /// runs orch 0.4.0 or earlier.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub architecture: Option<String>,
     /// An identifier that changes with every start of the server.
     pub instance: String,
-    /// Whether the server has a leader, and has caught up with it.
+    /// Whether the server is in contact with the cluster's leader, and has the latest state of the
+    /// cluster.
     pub ready: bool,
 }
 

@@ -31,7 +31,8 @@ pub struct SnapshotSummary {
     pub messages: u64,
     /// The ZooKeeper data in the snapshot.
     pub zookeeper: SavedZkSummary,
-    /// Index of the last event.
+    /// The number (`index`) of the latest event in the cluster's event log when the snapshot was
+    /// saved.
     pub last_event: u64,
     /// Size of the file in bytes.
     pub bytes: u64,
@@ -47,8 +48,9 @@ pub struct SavedZkSummary {
     pub znodes: Option<u64>,
     /// ZooKeeper's checksum of all znodes, as `orch zk stat` shows it.
     pub digest: Option<String>,
-    /// The migration from ZooKeeper that was keeping ZooKeeper clients from connecting to orch when
-    /// the snapshot was saved. Null if there was no such migration.
+    /// The unfinished migration of data from ZooKeeper to orch, at the time when the snapshot was
+    /// saved. Present only if ZooKeeper clients could not connect to orch because of that
+    /// migration. Null otherwise.
     pub migration: Option<SavedMigration>,
 }
 
@@ -82,9 +84,9 @@ pub struct RestorePlan {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(untagged)]
 pub enum VerifiedSnapshot {
-    /// A snapshot in a format that this release reads.
+    /// The snapshot has a format that this version of orch can read.
     Known(Box<SnapshotSummary>),
-    /// A snapshot in a format that is newer than this release.
+    /// The snapshot's format is too new for this version of orch to read.
     Newer {
         /// Size of the file in bytes.
         bytes: u64,

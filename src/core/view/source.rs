@@ -17,9 +17,9 @@ use crate::open_enum::open_enum;
 pub struct PutSource {
     /// The URL of the repository: HTTPS, HTTP or SSH, without a password.
     pub git: String,
-    /// The Git reference to follow: a branch, a tag or a full ref name. The default is HEAD.
-    /// However, the setting `after` can name another source that must deploy each commit first. The
-    /// default is then the reference of that other source.
+    /// The Git reference to follow: a branch, a tag or a full ref name. The default is HEAD. If the
+    /// setting `after` names another source, the default is instead the reference that the other
+    /// source follows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub r#ref: Option<String>,
     /// The directory in the repository that has the files to apply [default: the whole repository].
@@ -50,17 +50,18 @@ pub struct PutSource {
     /// was healthy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
-    /// The setting `after` can name another source that must deploy each commit first, for example
-    /// to a staging project. This is how long the commit must have been healthy in that other
-    /// source before this source applies the commit [default: 0s].
+    /// How long a commit must have run healthily in another source, such as that of a staging
+    /// project, before this source applies the commit. The setting `after` names the other source
+    /// [default: 0s].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub soak: Option<String>,
     /// The name of a secret that contains a URL. The result of each sync is posted to that URL as
     /// JSON.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub notify: Option<String>,
-    /// Whether the source may connect to loopback addresses of an orch server's host. This is
-    /// implied if the repository's URL has such an address.
+    /// Whether the orch servers may connect to their own loopback addresses, such as 127.0.0.1, for
+    /// this source. For example, a `notify` URL with such an address needs this setting. If the
+    /// repository's URL has a loopback address, you need not set this.
     #[serde(default)]
     pub local: bool,
     /// How long a sync waits for running work to end. A sync waits before it replaces or removes a
@@ -68,9 +69,9 @@ pub struct PutSource {
     /// sync stops the batch job or cancels the runs [default: 1h].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grace: Option<String>,
-    /// Whether each directory with a Compose file is a separate application. The application's name
-    /// then prefixes the names of its jobs, volumes and networks. Otherwise all Compose files form
-    /// one application.
+    /// Whether each directory with a Compose file is a separate application. If true, the names of
+    /// an application's jobs, volumes and networks begin with the application's name. Otherwise all
+    /// Compose files form one application.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub separate: bool,
     /// The settings of previews. A preview is a deployment of one branch in a separate, temporary
@@ -89,14 +90,15 @@ pub struct SyncSource {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<String>,
     /// Whether to clean up objects that the repository no longer defines. Jobs are stopped, and
-    /// other objects are removed. Removing over a third of the source's jobs or objects needs a
-    /// confirmation. Setting this field gives that confirmation too.
+    /// other objects are removed. Setting this field also confirms a large cleanup, which orch
+    /// would otherwise block. A cleanup is large if it affects over a third of the source's jobs,
+    /// or over a third of all the source's objects.
     #[serde(default)]
     pub prune: bool,
-    /// Whether to apply the commit even if jobs then get new, empty volumes in place of volumes
-    /// with data, as after renaming a directory. This confirmation is needed only if the source
-    /// treats each directory with a Compose file as a separate application (the setting
-    /// `separate`).
+    /// Whether to apply the commit even if a job would get a new, empty volume instead of the
+    /// volume with its data. This matters only for a source with the setting `separate`, which
+    /// names volumes after the directory of their Compose file. Renaming a directory then changes
+    /// the volume names, and orch refuses the commit unless this field is true.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accept_empty: bool,
 }
@@ -117,18 +119,19 @@ pub struct SuspendSource {
 #[serde(deny_unknown_fields)]
 pub struct RollbackSource {
     /// The commit to return to, as a full or abbreviated ID. The source must have applied this
-    /// commit before [default: the last earlier commit that was healthy].
+    /// commit before [default: the most recent earlier commit whose jobs were healthy].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<String>,
     /// Whether to clean up objects that the earlier commit does not define. Jobs are stopped, and
-    /// other objects are removed. Removing over a third of the source's jobs or objects needs a
-    /// confirmation. Setting this field gives that confirmation too.
+    /// other objects are removed. Setting this field also confirms a large cleanup, which orch
+    /// would otherwise block. A cleanup is large if it affects over a third of the source's jobs,
+    /// or over a third of all the source's objects.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub prune: bool,
-    /// Whether to apply the commit even if jobs then get new, empty volumes in place of volumes
-    /// with data, as after renaming a directory. This confirmation is needed only if the source
-    /// treats each directory with a Compose file as a separate application (the setting
-    /// `separate`).
+    /// Whether to apply the commit even if a job would get a new, empty volume instead of the
+    /// volume with its data. This matters only for a source with the setting `separate`, which
+    /// names volumes after the directory of their Compose file. Renaming a directory then changes
+    /// the volume names, and orch refuses the commit unless this field is true.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accept_empty: bool,
 }
@@ -166,9 +169,10 @@ pub struct SourceRow {
     pub state: SourceRowState,
     /// The reason for the source's current state, and what to do about it.
     pub message: String,
-    /// Whether the cluster matches the commit that the source should deploy. If so, the commit is
-    /// applied, and its batch jobs and workflow runs have succeeded. Also, nothing was changed by
-    /// hand or reverted, and no removal waits for a confirmation.
+    /// Whether the cluster fully matches the commit that the source should deploy. This requires
+    /// that the commit is applied, and that the commit's batch jobs and workflow runs have
+    /// succeeded. The value is false if an object was changed by hand, or a deployment was rolled
+    /// back. The value is also false while the removal of objects waits for a confirmation.
     pub in_sync: bool,
     /// The health of the source's jobs and runs: `healthy`, `progressing` or `degraded`; `unknown`
     /// before the first sync.
@@ -186,7 +190,7 @@ pub struct SourceRow {
     pub synced_at: Option<Time>,
     /// The sequence number of the source's last sync; 0 if there has been no sync.
     pub last_sync: u64,
-    /// Whether a requested sync or rollback has yet to end.
+    /// Whether a caller has requested a sync or a rollback that is not finished yet.
     pub requested: bool,
     /// Why the last request for a sync or rollback was not carried out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -204,13 +208,14 @@ pub struct SourceRow {
 open_enum! {
     /// The state of a source or of a preview, in a response. A source is a Git repository from
     /// which orch deploys. A preview is a temporary deployment of one branch. `out_of_sync`: the
-    /// source waits for a request to deploy, or waits until another source has deployed a commit
-    /// first. `drifted`: something was changed by hand. `reverted`: a job's deployment was undone.
-    /// `held`: the source stays at an older commit after a rollback. `blocked`: a confirmation is
-    /// needed to remove objects that the repository no longer defines. `unreachable`: the Git
-    /// server fails, or lacks the ref. Three states are for a branch that has no preview at
-    /// present. `waiting`: the preview is yet to be created. `refused`: the preview could not be
-    /// created. `ended`: the preview has expired or was deleted.
+    /// source does not deploy yet. It waits for a manual request, or for another source that must
+    /// deploy each commit first. `drifted`: something was changed by hand. `reverted`: a job's
+    /// deployment was undone. `held`: the source stays at an older commit after a rollback.
+    /// `blocked`: a confirmation is needed to remove objects that the repository no longer defines.
+    /// `unreachable`: requests to the Git server fail, or the branch or tag does not exist. The
+    /// following three states apply only to previews. `waiting`: the preview is yet to be created.
+    /// `refused`: the preview could not be created. `ended`: the preview has expired or was
+    /// deleted.
     SourceRowState {
         Pending = "pending",
         Syncing = "syncing",
@@ -243,8 +248,9 @@ pub struct SourceStatus {
     /// The caller that last wrote the source's settings. The source never has more permissions than
     /// this caller had.
     pub put_by: String,
-    /// A warning that the caller who last wrote the source's settings (`put_by`) has lost access
-    /// since then. Absent if the source was suspended because of that loss.
+    /// A warning that the source's settings were last saved by a caller who has since lost access,
+    /// for example because a token was revoked. Someone who is responsible for the source has to
+    /// save the settings again. Absent if orch has suspended the source for this reason.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub put_by_warning: Option<String>,
     /// The access roles that the source has, such as `developer`. These roles decide what the
@@ -258,7 +264,7 @@ pub struct SourceStatus {
     /// The time when the source resumes by itself, if it is suspended for a limited time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub suspended_until: Option<Time>,
-    /// The time since which the last applied commit has been healthy.
+    /// The time since which the jobs of the last applied commit have been healthy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub healthy_since: Option<Time>,
     /// A source can post the result of each sync to a URL (the setting `notify`). This is the
@@ -275,9 +281,9 @@ pub struct SourceStatus {
     /// The source's previews. A preview deploys one branch into a temporary project of its own.
     /// Each branch that matches the source's pattern for previews is listed.
     pub previews: Vec<PreviewRow>,
-    /// A preview is a temporary deployment of one branch. The source makes previews of the branches
-    /// whose names match a pattern. This is the reason why orch's list of the matching branches is
-    /// outdated or incomplete.
+    /// The problem that orch had when it last listed the repository's branches for previews. A
+    /// preview is a temporary deployment of one branch. While this field is present, the list of
+    /// previews may be outdated or incomplete.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previews_error: Option<String>,
     /// The source that created this one, as `PROJECT/NAME`. Present only if this source was created
@@ -368,8 +374,9 @@ pub struct SyncRow {
     pub number: u64,
     /// The commit.
     pub commit: CommitRow,
-    /// The cause of the sync: `commit` (a new commit), `drift` (a change by hand that is undone),
-    /// `request` or `rollback`.
+    /// The cause of the sync: `commit` (a new commit), `drift` (the sync undoes a manual change in
+    /// the cluster), `request` (a caller asked for the sync) or `rollback` (a return to an earlier
+    /// commit).
     pub cause: String,
     /// The caller that has asked for the sync.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -443,9 +450,10 @@ pub struct SourceDiffRow {
     /// The item's name.
     pub name: String,
     /// What the sync does with the object: `create`, `update`, `start`, `adopt`, `prune` or
-    /// `orphan`. `adopt`: the object already exists as defined, and is managed from the repository
-    /// from now on. `prune`: the object has left the repository, and is stopped or removed.
-    /// `orphan`: the object has left the repository, but stays in the cluster.
+    /// `orphan`. `adopt`: the object already exists and matches the repository, so the sync only
+    /// takes over its management. `prune`: the repository no longer defines the object, so the sync
+    /// stops or removes it. `orphan`: the repository no longer defines the object, but the sync
+    /// leaves it in the cluster.
     pub action: String,
     /// The file that defines the item; empty if none does.
     pub file: String,
