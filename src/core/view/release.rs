@@ -199,9 +199,9 @@ pub struct ReleaseJobRow {
     pub version: Option<u64>,
     /// The progress of the job's deployment in this release.
     pub state: ReleaseJobState,
-    /// Whether the undo of this job is postponed. An undo can move a host name at the load balancer
-    /// from this job back to another job. Until that other job is running successfully, this job
-    /// keeps its current version and continues to serve the host name.
+    /// Whether the undo of this job is postponed. An undo can move load balancer routes from this
+    /// job back to another job. Until that other job is running successfully, this job keeps its
+    /// current version and continues to serve the routes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deferred: bool,
     /// The number of healthy replicas that run the definition that the release submitted.
@@ -315,7 +315,7 @@ pub struct UndoReturn {
     pub to: u64,
     /// The number of the job's new version. The undo creates this version by copying the earlier
     /// definition. Absent in a dry run. Also absent if the undo of this job is postponed, because
-    /// the job must keep serving a host name until another job can take over.
+    /// the job must keep serving load balancer routes until another job can take over.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
 }
