@@ -159,7 +159,8 @@ pub struct TaskResize {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ComparisonQuery {
-    /// The number of past days to compare, 1 to 30 [default: 7].
+    /// The length of the period over which the projects are compared, in days. The period ends now,
+    /// and must be 1 to 30 days long [default: 7].
     pub days: Option<u32>,
 }
 

@@ -196,7 +196,8 @@ pub struct ListAlerts {
     /// The name of a rule or of a Prometheus rule file. Only the alerts or rules with this rule
     /// name or file name are listed.
     pub name: Option<String>,
-    /// The consistency of the read [default: linearizable].
+    /// How up to date the returned data must be. `linearizable` includes every write acknowledged
+    /// before the request; `stale` may lack the latest writes [default: linearizable].
     pub consistency: ConsistencyChoice,
     /// Maximum number of rows.
     pub limit: Option<usize>,

@@ -73,9 +73,10 @@ pub struct AllocationRow {
     pub port_addresses: BTreeMap<String, String>,
     /// The total restarts of all tasks of the allocation.
     pub restarts: u32,
-    /// The replica's total number of restarts in this version of the job, counted over this
-    /// allocation and earlier ones. Rescheduling the replica also counts as a restart. Absent if
-    /// all of these restarts happened in this allocation. Also absent if this allocation has ended.
+    /// The replica's total number of restarts, counted over this allocation and the replica's
+    /// earlier allocations that ran the same version of the job. Rescheduling the replica also
+    /// counts as a restart. Absent if all of these restarts happened in this allocation. Also
+    /// absent if this allocation has ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replica_restarts: Option<u32>,
     /// The latest start time among the allocation's tasks. Absent until all of the tasks have

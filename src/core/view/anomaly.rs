@@ -22,7 +22,8 @@ pub struct AnomalyQuery {
     pub since: Option<String>,
     /// Only anomalies that had started by this time (RFC 3339).
     pub until: Option<String>,
-    /// The consistency of the read [default: linearizable].
+    /// How up to date the returned data must be. `linearizable` includes every write acknowledged
+    /// before the request; `stale` may lack the latest writes [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 

@@ -60,7 +60,8 @@ pub struct ListArtifacts {
     pub limit: Option<usize>,
     /// The `next_cursor` of the previous page.
     pub cursor: Option<String>,
-    /// The consistency of the read [default: linearizable].
+    /// How up to date the returned data must be. `linearizable` includes every write acknowledged
+    /// before the request; `stale` may lack the latest writes [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
@@ -78,7 +79,8 @@ pub struct DownloadArtifacts {
     pub cell: Option<u32>,
     /// The path of one file to download; without it, all files as a tar archive.
     pub path: Option<String>,
-    /// The consistency of the read [default: linearizable].
+    /// How up to date the returned data must be. `linearizable` includes every write acknowledged
+    /// before the request; `stale` may lack the latest writes [default: linearizable].
     #[serde(default)]
     #[param(required = false)]
     pub consistency: ConsistencyChoice,

@@ -57,11 +57,11 @@ pub struct AuditRow {
     /// of a secret or variable is never included.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub details: BTreeMap<String, Value>,
-    /// The position of the request's change in the Raft log, which records all changes of the
-    /// cluster's state. Usually this is the index of the last log entry that the request wrote. For
-    /// a request that writes a variable, it is the index at which the variable was written. For a
-    /// request by which a server, agent or proxy joins, it is the index of the log entry that
-    /// admitted the new member.
+    /// The number of the Raft log entry that holds the change made by the request. The Raft log
+    /// records all changes of the cluster's state, and is separate from the audit log. If the
+    /// request wrote several entries, this is usually the last one. If the request wrote a
+    /// variable, this is the entry with that write. If a server, agent or proxy asked to join the
+    /// cluster, this is the entry that admitted the new member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub index: Option<u64>,
     /// The number of refused requests, if this row summarizes several such requests. If this row

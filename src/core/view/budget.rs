@@ -103,7 +103,8 @@ pub struct CostQuery {
     pub job: Option<String>,
     /// The start of the reported period. It is rounded down to midnight UTC [default: 30 days ago].
     pub since: Option<String>,
-    /// The consistency of the read [default: linearizable].
+    /// How up to date the returned data must be. `linearizable` includes every write acknowledged
+    /// before the request; `stale` may lack the latest writes [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 

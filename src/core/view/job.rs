@@ -171,7 +171,9 @@ pub struct JobStatus {
     /// data of the volume. At most 20 rows are included.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<super::volume::JobVolume>,
-    /// Warnings about what may not work as expected, for example a volume that is not kept.
+    /// Warnings about what may not work as expected. For example, the job's image may declare a
+    /// volume that the job file does not name, so that the volume's data is lost when a replica is
+    /// replaced.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
     /// The job's warnings about problems that orch can detect only after trying to start a replica,
@@ -220,9 +222,9 @@ pub struct PinnedImage {
     pub checked: bool,
 }
 
-/// A job that keeps another job from starting until an operator acts. The blocking job is reported
-/// in the status of the waiting job. The waiting job depends on the blocking job, directly or
-/// through further jobs.
+/// A dependency that prevents a job from starting, in the status of the job that waits. The
+/// dependency, called the blocking job, has a problem that an operator must solve. It can be a
+/// direct dependency, or a dependency of a dependency.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BlockingJob {
     /// The name of the blocking job, in the form that the command `orch status` accepts.
@@ -365,12 +367,13 @@ pub struct SubmittedJob {
     pub job: String,
     /// The job's current version.
     pub version: u64,
-    /// Whether the submission created this version.
+    /// Whether the submission changed or created the job, and so made a new version of the job.
     pub changed: bool,
     /// Warnings, for example that no node fits the job.
     pub warnings: Vec<String>,
-    /// The job's named volumes that are new to the cluster. Such a volume starts empty, unless the
-    /// node already has a volume with the same name.
+    /// The job's named volumes of which the cluster has no record yet. Such a volume normally
+    /// starts empty. But if the job's node already has an unrecorded volume of the same name, the
+    /// job uses that volume and its data.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub new_volumes: Vec<String>,
     /// The image names that now refer to a different image than before, for example because a tag
@@ -448,7 +451,8 @@ pub struct JobVersionRow {
     /// record of the deployment has expired.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deployment: Option<VersionDeployment>,
-    /// The changes since the previous version; empty for the oldest version kept.
+    /// The changes since the previous version; empty for the oldest version that the cluster still
+    /// stores.
     pub changes: Vec<FieldChange>,
     /// The images that the version's image names resolved to.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

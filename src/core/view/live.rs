@@ -40,7 +40,7 @@ pub enum ViewName {
     Node,
     /// A diagram of the nodes, their replicas, and the connections between jobs: [`MapView`].
     Map,
-    /// All imports of data from a ZooKeeper ensemble into orch: [`ImportsView`].
+    /// All imports of data from ZooKeeper into orch: [`ImportsView`].
     Imports,
     /// The runs of all workflows: [`RunsView`].
     Runs,
@@ -147,8 +147,7 @@ pub struct Overview {
     pub deployments: BTreeMap<String, DeploymentRow>,
     /// The servers of the cluster. Empty if the caller lacks the permission read:server.
     pub servers: BTreeMap<String, ServerRow>,
-    /// The number of imports in progress. An import copies the data of a ZooKeeper ensemble into
-    /// orch.
+    /// The number of imports in progress. An import copies data from ZooKeeper into orch.
     pub imports: u32,
 }
 
@@ -331,16 +330,15 @@ pub struct MapDot {
     pub used: Option<Used>,
 }
 
-/// The data of the web console's page that lists all imports. An import copies the data of a
-/// ZooKeeper ensemble into orch. The server sends this data and its updates over a WebSocket.
+/// The data of the web console's page that lists all imports. An import copies data from ZooKeeper
+/// into orch. The server sends this data and its updates over a WebSocket.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ImportsView {
     /// The imports, by name.
     pub imports: BTreeMap<String, ImportLine>,
 }
 
-/// One import in the web console's list of imports. An import copies the data of a ZooKeeper
-/// ensemble into orch.
+/// One import in the web console's list of imports. An import copies data from ZooKeeper into orch.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ImportLine {
     /// The import's summary, such as its name and progress.

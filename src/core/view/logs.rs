@@ -49,8 +49,8 @@ pub struct JobLogs {
     pub project: Option<String>,
     /// Only this replica.
     pub index: Option<u32>,
-    /// Only replicas that run this version of the job. Ended allocations of this version are
-    /// included, if the cluster still stores those allocations.
+    /// Only replicas that run the version of the job with this number. Ended allocations of that
+    /// version are included, if the cluster still stores those allocations.
     pub version: Option<u64>,
     /// Whether to also read the logs of old allocations, which have ended and were replaced by
     /// newer allocations. An example is an earlier run of a batch job.

@@ -58,8 +58,8 @@ pub struct MapReplica {
 /// map shows the nodes, the replicas on them, and the network connections between jobs.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub struct MapConnection {
-    /// The project of the job that opens the connections. Empty if `job` is the placeholder
-    /// `(proxy)`.
+    /// The project of the job that opens the connections. Empty if the connections arrive through a
+    /// proxy and orch can't tell which job opened them.
     pub project: String,
     /// The job that opens the connections. For connections that arrive through a proxy, orch can't
     /// always tell which job opened the connections. The value is then the placeholder `(proxy)`.

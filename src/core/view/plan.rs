@@ -46,8 +46,9 @@ pub struct JobPlan {
     pub unplaced: Option<Unplaced>,
     /// Warnings, for example that no node fits the job.
     pub warnings: Vec<String>,
-    /// The job's named volumes that are new to the cluster. Such a volume starts empty, unless a
-    /// volume of that name already exists on the node where the job runs.
+    /// The job's named volumes of which the cluster has no record yet. Such a volume normally
+    /// starts empty. But if the job's node already has an unrecorded volume of the same name, the
+    /// job uses that volume and its data.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub new_volumes: Vec<String>,
     /// The container image that the job would run on each node. The list covers the nodes on which

@@ -23,7 +23,8 @@ pub enum ConsistencyChoice {
 pub struct ProjectRead {
     /// The project [default: default].
     pub project: Option<String>,
-    /// How up to date the returned data must be [default: linearizable].
+    /// How up to date the returned data must be. `linearizable` includes every write acknowledged
+    /// before the request; `stale` may lack the latest writes [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
@@ -32,7 +33,8 @@ pub struct ProjectRead {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct Read {
-    /// How up to date the returned data must be [default: linearizable].
+    /// How up to date the returned data must be. `linearizable` includes every write acknowledged
+    /// before the request; `stale` may lack the latest writes [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
@@ -43,7 +45,8 @@ pub struct Read {
 pub struct ListJobs {
     /// Only this project [default: all].
     pub project: Option<String>,
-    /// How up to date the returned data must be [default: linearizable].
+    /// How up to date the returned data must be. `linearizable` includes every write acknowledged
+    /// before the request; `stale` may lack the latest writes [default: linearizable].
     pub consistency: ConsistencyChoice,
     /// Maximum number of rows.
     pub limit: Option<usize>,
@@ -56,7 +59,8 @@ pub struct ListJobs {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct List {
-    /// How up to date the returned data must be [default: linearizable].
+    /// How up to date the returned data must be. `linearizable` includes every write acknowledged
+    /// before the request; `stale` may lack the latest writes [default: linearizable].
     pub consistency: ConsistencyChoice,
     /// Maximum number of rows.
     pub limit: Option<usize>,
@@ -69,10 +73,11 @@ pub struct List {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ListZkSessions {
-    /// Only sessions that were imported from a ZooKeeper ensemble, and whose clients have not
-    /// reconnected to orch yet.
+    /// Only sessions that were imported from ZooKeeper, and whose clients have not reconnected to
+    /// orch yet.
     pub waiting: bool,
-    /// How up to date the returned data must be [default: linearizable].
+    /// How up to date the returned data must be. `linearizable` includes every write acknowledged
+    /// before the request; `stale` may lack the latest writes [default: linearizable].
     pub consistency: ConsistencyChoice,
     /// Maximum number of rows.
     pub limit: Option<usize>,
@@ -95,7 +100,8 @@ pub struct UsageQuery {
     pub at: Option<String>,
     /// Also returns the history of the usage, beginning at this time (RFC 3339).
     pub since: Option<String>,
-    /// How up to date the returned data must be [default: linearizable].
+    /// How up to date the returned data must be. `linearizable` includes every write acknowledged
+    /// before the request; `stale` may lack the latest writes [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
@@ -185,7 +191,8 @@ pub struct PromSeries {
 pub struct ListVersions {
     /// The project [default: default].
     pub project: Option<String>,
-    /// How up to date the returned data must be [default: linearizable].
+    /// How up to date the returned data must be. `linearizable` includes every write acknowledged
+    /// before the request; `stale` may lack the latest writes [default: linearizable].
     pub consistency: ConsistencyChoice,
     /// Maximum number of rows.
     pub limit: Option<usize>,
@@ -211,7 +218,8 @@ pub struct ListAllocations {
     /// Whether to also list old allocations, which have ended and have been replaced by newer
     /// allocations.
     pub all: bool,
-    /// How up to date the returned data must be [default: linearizable].
+    /// How up to date the returned data must be. `linearizable` includes every write acknowledged
+    /// before the request; `stale` may lack the latest writes [default: linearizable].
     pub consistency: ConsistencyChoice,
     /// Maximum number of rows.
     pub limit: Option<usize>,
@@ -230,7 +238,8 @@ pub struct ListDeployments {
     pub job: Option<String>,
     /// Only deployments that have not ended.
     pub active: bool,
-    /// How up to date the returned data must be [default: linearizable].
+    /// How up to date the returned data must be. `linearizable` includes every write acknowledged
+    /// before the request; `stale` may lack the latest writes [default: linearizable].
     pub consistency: ConsistencyChoice,
     /// Maximum number of rows.
     pub limit: Option<usize>,
@@ -249,7 +258,8 @@ pub struct ListRuns {
     pub job: Option<String>,
     /// Only runs that have not ended.
     pub active: bool,
-    /// How up to date the returned data must be [default: linearizable].
+    /// How up to date the returned data must be. `linearizable` includes every write acknowledged
+    /// before the request; `stale` may lack the latest writes [default: linearizable].
     pub consistency: ConsistencyChoice,
     /// Maximum number of rows.
     pub limit: Option<usize>,
@@ -268,7 +278,8 @@ pub struct ReadEndpoints {
     pub port: Option<String>,
     /// Whether to keep the response open as a stream, and send each change of the endpoints.
     pub follow: bool,
-    /// How up to date the returned data must be [default: linearizable].
+    /// How up to date the returned data must be. `linearizable` includes every write acknowledged
+    /// before the request; `stale` may lack the latest writes [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
@@ -289,7 +300,8 @@ pub struct ListVariables {
     pub cluster: bool,
     /// Only variables whose path begins with this prefix.
     pub prefix: Option<String>,
-    /// How up to date the returned data must be [default: linearizable].
+    /// How up to date the returned data must be. `linearizable` includes every write acknowledged
+    /// before the request; `stale` may lack the latest writes [default: linearizable].
     pub consistency: ConsistencyChoice,
     /// Maximum number of rows.
     pub limit: Option<usize>,
@@ -324,7 +336,8 @@ pub struct PlanQuery {
     pub pull: bool,
     /// The project for jobs whose job file names no project [default: default].
     pub project: Option<String>,
-    /// How up to date the returned data must be [default: linearizable].
+    /// How up to date the returned data must be. `linearizable` includes every write acknowledged
+    /// before the request; `stale` may lack the latest writes [default: linearizable].
     pub consistency: ConsistencyChoice,
     /// Whether the plan shows the passwords and file contents in the jobs' definitions. This needs
     /// the permission `write:job`.
@@ -340,7 +353,8 @@ pub struct PlanQuery {
 pub struct PlanReleaseQuery {
     /// The project for jobs whose job file names no project [default: default].
     pub project: Option<String>,
-    /// How up to date the returned data must be [default: linearizable].
+    /// How up to date the returned data must be. `linearizable` includes every write acknowledged
+    /// before the request; `stale` may lack the latest writes [default: linearizable].
     pub consistency: ConsistencyChoice,
     /// Whether the plan shows the passwords and file contents in the jobs' definitions. This needs
     /// the permission `write:job`.
@@ -377,7 +391,8 @@ pub struct ReadSpec {
     pub project: Option<String>,
     /// The version [default: the current one].
     pub version: Option<u64>,
-    /// How up to date the returned data must be [default: linearizable].
+    /// How up to date the returned data must be. `linearizable` includes every write acknowledged
+    /// before the request; `stale` may lack the latest writes [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
@@ -508,7 +523,8 @@ pub struct ReadVariable {
     /// of a project's variables.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub cluster: bool,
-    /// How up to date the returned data must be [default: linearizable].
+    /// How up to date the returned data must be. `linearizable` includes every write acknowledged
+    /// before the request; `stale` may lack the latest writes [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
@@ -544,7 +560,8 @@ pub struct RollbackVariable {
 pub struct SaveSnapshot {
     /// The only project to include in the snapshot. If absent, the snapshot has the whole cluster.
     pub project: Option<String>,
-    /// How up to date the returned data must be [default: linearizable].
+    /// How up to date the returned data must be. `linearizable` includes every write acknowledged
+    /// before the request; `stale` may lack the latest writes [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
@@ -616,8 +633,9 @@ pub struct EventsQuery {
     /// The maximum number of events to return. It applies only if streaming is turned off with
     /// `follow=false`.
     pub limit: Option<usize>,
-    /// How up to date the returned data must be. This parameter applies only if streaming is turned
-    /// off with `follow=false` [default: linearizable].
+    /// How up to date the returned data must be. `linearizable` includes every write acknowledged
+    /// before the request; `stale` may lack the latest writes. This parameter applies only if
+    /// streaming is turned off with `follow=false` [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
@@ -641,7 +659,8 @@ pub struct ReadZkNode {
     pub path: Option<String>,
     /// Whether to return only the bytes of the znode's data, without its metadata.
     pub raw: bool,
-    /// How up to date the returned data must be [default: linearizable].
+    /// How up to date the returned data must be. `linearizable` includes every write acknowledged
+    /// before the request; `stale` may lack the latest writes [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
@@ -694,7 +713,8 @@ pub struct RemoveZkNode {
 pub struct ListZkChildren {
     /// The path of the znode [default: /].
     pub path: Option<String>,
-    /// How up to date the returned data must be [default: linearizable].
+    /// How up to date the returned data must be. `linearizable` includes every write acknowledged
+    /// before the request; `stale` may lack the latest writes [default: linearizable].
     pub consistency: ConsistencyChoice,
     /// Maximum number of rows.
     pub limit: Option<usize>,
@@ -714,7 +734,8 @@ pub struct ReadZkTree {
     pub depth: Option<u32>,
     /// Maximum number of rows [default: 1000].
     pub limit: Option<usize>,
-    /// How up to date the returned data must be [default: linearizable].
+    /// How up to date the returned data must be. `linearizable` includes every write acknowledged
+    /// before the request; `stale` may lack the latest writes [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
@@ -726,7 +747,8 @@ pub struct ReadZkTree {
 pub struct DumpZk {
     /// The path of the topmost znode [default: /].
     pub path: Option<String>,
-    /// How up to date the returned data must be [default: linearizable].
+    /// How up to date the returned data must be. `linearizable` includes every write acknowledged
+    /// before the request; `stale` may lack the latest writes [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
@@ -745,9 +767,9 @@ pub struct WatchZk {
     pub since: Option<u64>,
 }
 
-/// Parameters of a request that uploads ZooKeeper data to an import. An import copies znodes and
-/// sessions from ZooKeeper to orch. The request's body has the znodes and sessions as rows, grouped
-/// in numbered chunks.
+/// Parameters of a request that uploads data during an import from ZooKeeper to orch. The request's
+/// body has one record for each uploaded znode (a node of ZooKeeper's tree) or client session. The
+/// records are grouped in numbered chunks.
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ZkRowsQuery {

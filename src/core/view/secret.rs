@@ -69,7 +69,8 @@ pub struct ListSecrets {
     pub limit: Option<usize>,
     /// The `next_cursor` of the previous page.
     pub cursor: Option<String>,
-    /// The consistency of the read [default: linearizable].
+    /// How up to date the returned data must be. `linearizable` includes every write acknowledged
+    /// before the request; `stale` may lack the latest writes [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 

@@ -178,10 +178,10 @@ pub struct RestoreReply {
     /// since such a change ends all sessions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zk_sessions_kept: Option<u64>,
-    /// orch can act as a ZooKeeper server. This is the number of client sessions that the restore
-    /// has revoked. A revoked session has ended, but its client may still believe that it holds
-    /// ZooKeeper locks. So other clients can't take those locks until that client reconnects, or
-    /// the session times out.
+    /// The number of ZooKeeper client sessions that the restore has revoked (ended). Such sessions
+    /// exist because orch can act as a ZooKeeper server. The client of a revoked session may still
+    /// believe that it holds its ZooKeeper locks. Those locks therefore stay taken until the client
+    /// reconnects or the session times out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zk_sessions_revoked: Option<u64>,
     /// Warnings about existing topics (message queues) that were not restored. The snapshot has

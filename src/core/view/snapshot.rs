@@ -54,14 +54,14 @@ pub struct SavedZkSummary {
     pub migration: Option<SavedMigration>,
 }
 
-/// A migration from a ZooKeeper ensemble to orch, as recorded in a snapshot. A snapshot is a file
-/// with the cluster's state.
+/// A migration from ZooKeeper to orch, as recorded in a snapshot. A snapshot is a file with the
+/// cluster's state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedMigration {
     pub name: String,
     /// The migration's phase, in words.
     pub phase: String,
-    /// The ZooKeeper ensemble from which the migration copies.
+    /// The ZooKeeper servers from which the migration copies data.
     pub source: String,
 }
 

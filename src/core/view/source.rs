@@ -96,9 +96,10 @@ pub struct SyncSource {
     #[serde(default)]
     pub prune: bool,
     /// Whether to apply the commit even if a job would get a new, empty volume instead of the
-    /// volume with its data. This matters only for a source with the setting `separate`, which
-    /// names volumes after the directory of their Compose file. Renaming a directory then changes
-    /// the volume names, and orch refuses the commit unless this field is true.
+    /// volume with its data. This field matters only if the source has the setting `separate`. With
+    /// that setting, a volume's name includes the name of the directory that holds the Compose
+    /// file. A commit that renames the directory therefore leads to new, empty volumes. orch
+    /// refuses such a commit unless this field is true.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accept_empty: bool,
 }
@@ -129,9 +130,10 @@ pub struct RollbackSource {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub prune: bool,
     /// Whether to apply the commit even if a job would get a new, empty volume instead of the
-    /// volume with its data. This matters only for a source with the setting `separate`, which
-    /// names volumes after the directory of their Compose file. Renaming a directory then changes
-    /// the volume names, and orch refuses the commit unless this field is true.
+    /// volume with its data. This field matters only if the source has the setting `separate`. With
+    /// that setting, a volume's name includes the name of the directory that holds the Compose
+    /// file. A commit that renames the directory therefore leads to new, empty volumes. orch
+    /// refuses such a commit unless this field is true.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accept_empty: bool,
 }

@@ -137,8 +137,9 @@ pub struct SubscriptionRow {
     /// The number of dead letters.
     pub dead: u64,
     /// The age of the oldest unacknowledged message, in seconds; 0 if there is none. Dead letters
-    /// are ignored, and so are messages whose delivery is currently postponed. If the publisher
-    /// asked for a delay, the message's age counts from the end of that delay.
+    /// don't count. Neither do messages that are waiting for a delay to end before they are
+    /// delivered. If a message was published with a delay, its age is measured from the end of the
+    /// delay.
     pub oldest_seconds: u64,
 }
 

@@ -305,7 +305,8 @@ pub struct UnansweredNode {
     pub has_data: bool,
 }
 
-/// A response with one page of the list of volumes. Each page covers some of the nodes.
+/// A response with one page of the list of volumes. The list is split into pages by node: each page
+/// has the volumes of some of the cluster's nodes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VolumePage {
     /// The volumes. More pages can follow even if this list is empty.

@@ -165,8 +165,8 @@ pub struct ZkSummary {
     pub acls: u64,
     /// Number of sessions.
     pub sessions: u64,
-    /// The number of sessions that were imported from a ZooKeeper ensemble, and whose clients have
-    /// not reconnected to orch yet.
+    /// The number of sessions that were imported from ZooKeeper, and whose clients have not
+    /// reconnected to orch yet.
     #[serde(default)]
     pub waiting_sessions: u64,
     /// Number of ephemeral znodes.
@@ -185,16 +185,15 @@ pub struct ZkSummary {
 pub struct ZkSession {
     /// The session's ID, for example `0x1f`.
     pub id: String,
-    /// The session's state. `waiting`: the session was imported from a ZooKeeper ensemble, and its
-    /// client has not reconnected to orch yet. `revoked`: the session was ended when a snapshot of
-    /// the cluster's state was restored, and the client may not know that yet.
+    /// The session's state. `waiting`: the session was imported from ZooKeeper, and its client has
+    /// not reconnected to orch yet. `revoked`: the session was ended when a snapshot of the
+    /// cluster's state was restored, and the client may not know that yet.
     pub state: ZkSessionState,
     /// The session's timeout in milliseconds.
     pub timeout_ms: i32,
     /// The minimum time that the client still has to reconnect, in milliseconds. The actual time
     /// can be longer: the countdown starts again when the cluster gets a new leader. Present only
-    /// if the session was imported from a ZooKeeper ensemble, and the client has not reconnected to
-    /// orch yet.
+    /// if the session was imported from ZooKeeper, and the client has not reconnected to orch yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time_left_ms: Option<u64>,
     /// The number of the session's ephemeral znodes.
@@ -208,14 +207,12 @@ pub struct ZkSession {
 }
 
 open_enum! {
-    /// The state of a ZooKeeper client's session. `waiting`: the session was imported from a
-    /// ZooKeeper ensemble, and its client has not reconnected to orch yet. `revoked`: the session
-    /// was ended when a snapshot of the cluster's state was restored, and the client may not know
-    /// that yet.
+    /// The state of a ZooKeeper client's session. `waiting`: the session was imported from
+    /// ZooKeeper, and its client has not reconnected to orch yet. `revoked`: the session was ended
+    /// when a snapshot of the cluster's state was restored, and the client may not know that yet.
     ZkSessionState {
         Active = "active",
-        /// The session was imported from a ZooKeeper ensemble, and the client has not reconnected
-        /// to orch yet.
+        /// The session was imported from ZooKeeper, and the client has not reconnected to orch yet.
         Waiting = "waiting",
         /// The session was ended when a snapshot of the cluster's state was restored. The client
         /// may not know that yet.
@@ -225,9 +222,8 @@ open_enum! {
     }
 }
 
-/// A part of the response about an import from a ZooKeeper ensemble. The import has taken over the
-/// sessions of the ensemble's clients. This part shows how many of those clients have reconnected
-/// to orch.
+/// A part of the response about an import from ZooKeeper. The import has taken over the sessions of
+/// ZooKeeper's clients. This part shows how many of those clients have reconnected to orch.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkClients {
     /// The number of sessions.
@@ -276,20 +272,21 @@ pub struct ZkChange {
     pub zxid: String,
 }
 
-/// An open client port of a ZooKeeper ensemble, in a response about a migration from that ensemble
-/// to orch. While the port is open, clients can still connect to the ensemble.
+/// A port on which a ZooKeeper server was found to accept clients, in a response about a migration
+/// from ZooKeeper to orch. orch's command line tests such ports. While the port is open, clients
+/// can still connect to ZooKeeper.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkPortSeen {
     /// The port's address, as `host:port`.
     pub address: String,
-    /// The machine that saw the port open.
+    /// The host from which the port was tested and found open.
     pub from: String,
-    /// The time when the port was last seen open.
+    /// The time when a test last found the port open.
     pub at: Time,
 }
 
 /// One server of a ZooKeeper ensemble, in a response about an import. The import copies data from
-/// that ensemble to orch.
+/// that ensemble to orch. An ensemble is a cluster of ZooKeeper servers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkMember {
     /// The server's ID.
@@ -329,9 +326,11 @@ pub struct ZkImportRow {
     /// ended. orch refuses clients while a live migration is copying. If the migration is aborted,
     /// orch keeps refusing them, because they would not find their data or their sessions in orch.
     pub keeps_closed: bool,
-    /// Client ports of the source ensemble that were seen open.
+    /// The ports for clients on the source's ZooKeeper servers that orch's command line found open.
+    /// The command line tests these ports when it starts a live migration, and again when it begins
+    /// the cutover.
     pub ports_seen: Vec<ZkPortSeen>,
-    /// The servers of the source ensemble, from its `/zookeeper/config`.
+    /// The source's ZooKeeper servers, as listed in the source's znode `/zookeeper/config`.
     pub members: Vec<ZkMember>,
     /// The source's data is uploaded to orch in numbered chunks. This is the number of the next
     /// chunk that the import expects.
@@ -340,13 +339,13 @@ pub struct ZkImportRow {
     pub zxid: String,
     /// The digest of the copy.
     pub digest: String,
-    /// The copy's digest, computed with the character set ASCII. A ZooKeeper server's digest
-    /// depends on the server's character set. Use this value to compare the copy with a source that
-    /// uses ASCII.
+    /// The digest that a ZooKeeper server would compute for the copy if that server's character set
+    /// were ASCII. The same tree can have a different digest in each character set. If the source's
+    /// servers use ASCII, compare their digest with this value.
     pub digest_ascii: String,
-    /// The copy's digest, computed with the character set ISO 8859-1. A ZooKeeper server's digest
-    /// depends on the server's character set. Use this value to compare the copy with a source that
-    /// uses ISO 8859-1.
+    /// The digest that a ZooKeeper server would compute for the copy if that server's character set
+    /// were ISO 8859-1. The same tree can have a different digest in each character set. If the
+    /// source's servers use ISO 8859-1, compare their digest with this value.
     #[serde(default)]
     pub digest_latin1: String,
     /// Number of znodes in the copy.
@@ -416,11 +415,10 @@ pub struct ZkImportRow {
 
 open_enum! {
     /// The phase of an import or a live migration of ZooKeeper data to orch. `following`: the data
-    /// has been copied from the ZooKeeper ensemble, and orch applies the ensemble's new
-    /// transactions as they happen. `cut_over`: orch now serves the copied data to ZooKeeper
-    /// clients. `stopped`: the import can't continue until an operator solves a problem.
-    /// `finished`: the migration is complete, and clients stay on orch. `rolled_back`: clients have
-    /// returned to the ensemble.
+    /// has been copied from ZooKeeper, and orch applies ZooKeeper's new transactions as they
+    /// happen. `cut_over`: orch now serves the copied data to ZooKeeper clients. `stopped`: the
+    /// import can't continue until an operator solves a problem. `finished`: the migration is
+    /// complete, and clients stay on orch. `rolled_back`: clients have returned to ZooKeeper.
     MigrationPhase {
         Copying = "copying",
         CatchingUp = "catching_up",
@@ -513,15 +511,15 @@ pub enum ZkStep {
     /// Cancels requests for a cutover that were sent but have not taken effect yet. Refused once
     /// the cutover has taken place.
     CallOff,
-    /// Reports client ports of the source ensemble that are open.
+    /// Reports the ports on which the source's ZooKeeper servers were found to accept clients.
     PortsOpen {
         /// The address of each port, as `host:port`.
         ports: Vec<String>,
-        /// The machine that saw the ports open.
+        /// The host from which the ports were tested and found open.
         from: String,
     },
-    /// Records the configuration of the source ensemble. orch stores two sets of settings: the
-    /// settings that the ensemble's servers report, and the settings from the ensemble's file
+    /// Records the configuration of the source's ZooKeeper servers. orch stores two sets of
+    /// settings: the settings that those servers report, and the settings from their file
     /// `zoo.cfg`. One request replaces one of the two sets.
     SourceSettings {
         /// The values of the settings, by key.
@@ -551,7 +549,7 @@ pub enum ZkStep {
     },
     /// Finishes a migration: clients stay on orch.
     Finish,
-    /// Rolls a migration back: clients return to the source ensemble.
+    /// Rolls a migration back: clients return to the source's ZooKeeper servers.
     RolledBack,
     /// Aborts the import. If the import was following the source live, orch keeps refusing
     /// ZooKeeper clients, because the clients still use the source.

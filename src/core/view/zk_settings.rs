@@ -105,7 +105,7 @@ impl Default for ZkSettings {
 }
 
 /// A response with the settings and contents of a ZooKeeper ensemble. A migration copies that
-/// ensemble's data to orch.
+/// ensemble's data to orch. An ensemble is a cluster of ZooKeeper servers.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkSource {
     /// The settings that were recorded from the ensemble's `zoo.cfg`.
@@ -118,8 +118,8 @@ pub struct ZkSource {
     pub contents: Option<ZkContents>,
 }
 
-/// Properties of the data that was copied from a ZooKeeper ensemble, in a response. The ZooKeeper
-/// settings of orch's servers must support these properties.
+/// Properties of the data that was copied from ZooKeeper, in a response. The ZooKeeper settings of
+/// orch's servers must support these properties.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkContents {
     /// The number of sessions.
@@ -145,6 +145,6 @@ pub struct ZkContents {
     /// The different lengths of the password hashes in ACLs of the scheme `digest`. A length
     /// indicates the hash algorithm.
     pub hash_lengths: BTreeSet<usize>,
-    /// Whether the ensemble's znode `/zookeeper/config` lists addresses to which clients connect.
+    /// Whether the copied znode `/zookeeper/config` lists addresses to which clients connect.
     pub lists_client_addresses: bool,
 }
