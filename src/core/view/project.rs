@@ -401,7 +401,7 @@ pub struct Hours {
     pub core_hours_used: f64,
     /// Reserved GiB hours of memory.
     pub memory_gib_hours: f64,
-    /// Used GiB hours of memory.
+    /// The memory that was used, in GiB multiplied by hours.
     pub memory_gib_hours_used: f64,
     /// GPU hours.
     pub gpu_hours: f64,

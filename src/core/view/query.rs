@@ -607,7 +607,7 @@ pub struct EventsQuery {
     pub job: Option<String>,
     /// Only this project.
     pub project: Option<String>,
-    /// Only this node.
+    /// Only events that name this node.
     pub node: Option<String>,
     /// Only events that contain all these words; upper and lower case are not distinguished.
     pub find: Option<String>,

@@ -27,7 +27,7 @@ pub struct RunRow {
     pub run: u32,
     /// The run's ID in the project, for example `release.12`.
     pub id: String,
-    /// The version of the workflow.
+    /// The version of the workflow that this run executes.
     pub version: u64,
     /// The run's state.
     pub state: RunState,

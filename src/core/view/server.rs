@@ -178,10 +178,10 @@ pub struct RestoreReply {
     /// since such a change ends all sessions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zk_sessions_kept: Option<u64>,
-    /// The number of ZooKeeper client sessions that the restore has revoked (ended). Such sessions
-    /// exist because orch can act as a ZooKeeper server. The client of a revoked session may still
-    /// believe that it holds its ZooKeeper locks. Those locks therefore stay taken until the client
-    /// reconnects or the session times out.
+    /// orch can act as a ZooKeeper server. This field counts the sessions of ZooKeeper clients that
+    /// the restore has made invalid. Such a client may not know that yet, and may still rely on its
+    /// locks. So orch gives those locks to nobody else until the client reconnects, or until its
+    /// session timeout has passed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zk_sessions_revoked: Option<u64>,
     /// Warnings about existing topics (message queues) that were not restored. The snapshot has

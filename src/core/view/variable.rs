@@ -65,7 +65,7 @@ pub struct Revision {
     pub at: Time,
     /// The index, in the cluster's Raft log, of the write that created the revision.
     pub index: u64,
-    /// The value as text; absent if the variable was deleted.
+    /// The value as text; absent if this revision records the deletion of the variable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value: Option<String>,
     /// Whether the value is JSON.

@@ -326,9 +326,9 @@ pub struct ZkImportRow {
     /// ended. orch refuses clients while a live migration is copying. If the migration is aborted,
     /// orch keeps refusing them, because they would not find their data or their sessions in orch.
     pub keeps_closed: bool,
-    /// The ports for clients on the source's ZooKeeper servers that orch's command line found open.
-    /// The command line tests these ports when it starts a live migration, and again when it begins
-    /// the cutover.
+    /// The open ports of the old ZooKeeper servers. orch's command line tests which ports accept
+    /// ZooKeeper clients. It does so at the start of a live migration, and again before the clients
+    /// switch to orch.
     pub ports_seen: Vec<ZkPortSeen>,
     /// The source's ZooKeeper servers, as listed in the source's znode `/zookeeper/config`.
     pub members: Vec<ZkMember>,
