@@ -30,25 +30,26 @@ use super::zk::ZkImportRow;
 pub enum ViewName {
     /// A summary of the whole cluster: [`Overview`].
     Overview,
-    /// All jobs: [`JobsView`].
+    /// All jobs. The data has the type [`JobsView`].
     Jobs,
-    /// The job that the parameter `name` selects: [`JobView`].
+    /// The job that the parameter `name` selects. The data has the type [`JobView`].
     Job,
-    /// All nodes: [`NodesView`].
+    /// All nodes. The data has the type [`NodesView`].
     Nodes,
-    /// The node that the parameter `name` selects: [`NodeView`].
+    /// The node that the parameter `name` selects. The data has the type [`NodeView`].
     Node,
-    /// A diagram of the nodes, their replicas, and the connections between jobs: [`MapView`].
+    /// A diagram of the nodes, their replicas, and the connections between jobs. The data has the
+    /// type [`MapView`].
     Map,
-    /// All imports of data from ZooKeeper into orch: [`ImportsView`].
+    /// All imports of data from ZooKeeper into orch. The data has the type [`ImportsView`].
     Imports,
-    /// The runs of all workflows: [`RunsView`].
+    /// The runs of all workflows. The data has the type [`RunsView`].
     Runs,
-    /// The run of a workflow that the parameter `name` selects: [`RunView`].
+    /// The run of a workflow that the parameter `name` selects. The data has the type [`RunView`].
     Run,
-    /// All projects: [`ProjectsView`].
+    /// All projects. The data has the type [`ProjectsView`].
     Projects,
-    /// The project that the parameter `project` selects: [`ProjectView`].
+    /// The project that the parameter `project` selects. The data has the type [`ProjectView`].
     Project,
 }
 

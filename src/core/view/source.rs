@@ -95,11 +95,10 @@ pub struct SyncSource {
     /// or over a third of all the source's objects.
     #[serde(default)]
     pub prune: bool,
-    /// Whether to apply the commit even if a job would get a new, empty volume instead of the
-    /// volume with its data. This field matters only if the source has the setting `separate`. With
-    /// that setting, a volume's name includes the name of the directory that holds the Compose
-    /// file. A commit that renames the directory therefore leads to new, empty volumes. orch
-    /// refuses such a commit unless this field is true.
+    /// Whether to apply a commit that would give jobs new, empty volumes; by default, orch refuses
+    /// it. This happens if the commit renames a directory with a Compose file, and the source
+    /// deploys each such directory as its own application (the setting `separate`). The directory's
+    /// name is then part of each volume's name.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accept_empty: bool,
 }
@@ -129,11 +128,10 @@ pub struct RollbackSource {
     /// or over a third of all the source's objects.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub prune: bool,
-    /// Whether to apply the commit even if a job would get a new, empty volume instead of the
-    /// volume with its data. This field matters only if the source has the setting `separate`. With
-    /// that setting, a volume's name includes the name of the directory that holds the Compose
-    /// file. A commit that renames the directory therefore leads to new, empty volumes. orch
-    /// refuses such a commit unless this field is true.
+    /// Whether to apply a commit that would give jobs new, empty volumes; by default, orch refuses
+    /// it. This happens if the commit renames a directory with a Compose file, and the source
+    /// deploys each such directory as its own application (the setting `separate`). The directory's
+    /// name is then part of each volume's name.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accept_empty: bool,
 }

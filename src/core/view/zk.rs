@@ -326,9 +326,9 @@ pub struct ZkImportRow {
     /// ended. orch refuses clients while a live migration is copying. If the migration is aborted,
     /// orch keeps refusing them, because they would not find their data or their sessions in orch.
     pub keeps_closed: bool,
-    /// The open ports of the old ZooKeeper servers. orch's command line tests which ports accept
-    /// ZooKeeper clients. It does so at the start of a live migration, and again before the clients
-    /// switch to orch.
+    /// The ports on which the source's servers were found to accept ZooKeeper clients. Each entry
+    /// has the time of the last test that found its port open. orch's command line runs such a test
+    /// at the start of a live migration, and again before the clients switch to orch.
     pub ports_seen: Vec<ZkPortSeen>,
     /// The source's ZooKeeper servers, as listed in the source's znode `/zookeeper/config`.
     pub members: Vec<ZkMember>,
