@@ -22,8 +22,10 @@ need_release() {
     git archive --prefix=source/ "$OLD_COMMIT" | tar --touch -x -C "$cache"
     cd "$cache/source" || exit
     unset RUSTFLAGS RUSTC_WORKSPACE_WRAPPER
+    # Without optimization, a new backup takes minutes to derive its key.
     CARGO_TARGET_DIR=$build CARGO_PROFILE_DEV_DEBUG=0 CARGO_INCREMENTAL=0 \
-      cargo rustc --locked --bin orch -- -C target-feature=+crt-static -C strip=symbols
+      cargo rustc --locked --bin orch --config profile.dev.package.scrypt.opt-level=2 \
+      -- -C target-feature=+crt-static -C strip=symbols
     cp "$build/debug/orch" orch
     mv orch "$OLD_PROGRAM"
     rm -rf "$cache/source"

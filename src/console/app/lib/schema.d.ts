@@ -16,9 +16,9 @@ export interface components {
             revert?: boolean;
         };
         /**
-         * @description One message of a stream of access logs. It has a log line, a notice or an error. If the client
-         *     has set the parameter `follow`, a message can also have only a position. That position says how
-         *     far a proxy's log has been read.
+         * @description One message of a stream of access logs. A message usually has a log line, a notice or an error.
+         *     If the request has the parameter `follow`, some messages only report how far a proxy's log has
+         *     been read.
          */
         AccessLogLine: {
             at?: components["schemas"]["Time"] | null;
@@ -52,7 +52,8 @@ export interface components {
             refused: components["schemas"]["RefusedTask"][];
             /**
              * Format: int64
-             * @description The job's version; 0 if nothing was changed.
+             * @description The version of the job that the request has created. It is 0 if the request changed nothing
+             *     in the cluster.
              */
             version: number;
         };
@@ -74,14 +75,14 @@ export interface components {
          */
         AdoptTask: {
             /**
-             * @description The host on which Mesos runs the task. It must be a node of orch, given by its node name,
-             *     address or host name.
+             * @description The host on which Mesos runs the task. This host must also be a node of orch. Give the
+             *     node's name, address or host name.
              */
             host: string;
             /**
-             * @description The host ports that Mesos gave the task. List them in the same order as the ports in the job
-             *     file. The container may already publish one of the job's ports on the host. For such a port,
-             *     orch keeps the published host port, and ignores the number given here.
+             * @description The host ports that Mesos gave the task. List the numbers in the same order as the ports in
+             *     the job file. If the container already publishes a port on the host, orch uses the published
+             *     port number instead of the number in this list.
              */
             ports?: number[];
             /** @description The task's ID, which the container has as the label `MESOS_TASK_ID`. */
@@ -110,12 +111,13 @@ export interface components {
         };
         /**
          * @description The kind of a finding in the advice on CPU and memory. `too_large`: a task reserves much
-         *     more than it uses. `too_small`: a task reserves less than it uses. `throttled`: the task's
-         *     CPU limit often slows it down. `oom_killed`: the task was killed at its memory limit.
-         *     `at_limit`: the task's memory is often close to the limit. `memory_growing`: the task's
-         *     memory will reach the limit. `idle`: a service does almost nothing. `quota_full`,
-         *     `cluster_full`: reservations will reach a project's quota or the cluster's capacity.
-         *     `too_little_history`: there are too few measurements for advice.
+         *     more than it uses. `too_small`: a task reserves less than it uses. `throttled`: the task is
+         *     often slowed down by its CPU limit. `oom_killed`: the task was killed because it reached its
+         *     memory limit. `at_limit`: the task's memory usage is often close to the limit.
+         *     `memory_growing`: the task's memory usage is growing, and will reach the limit. `idle`: a
+         *     service does almost nothing. `quota_full`, `cluster_full`: reservations will reach a
+         *     project's quota or the cluster's capacity. `too_little_history`: there are too few
+         *     measurements for advice.
          * @enum {string}
          */
         AdviceKind: "too_large" | "too_small" | "throttled" | "oom_killed" | "at_limit" | "memory_growing" | "idle" | "quota_full" | "cluster_full" | "too_little_history";
@@ -136,7 +138,7 @@ export interface components {
             currency: string;
             /**
              * @description The reasons why some measurements of resource usage are missing. While measurements are
-             *     missing, orch recommends no smaller reservations.
+             *     missing, orch does not advise reducing any reservation.
              */
             gaps: string[];
             /**
@@ -172,8 +174,8 @@ export interface components {
             days_left?: number | null;
             /**
              * Format: int64
-             * @description The number of measured 5-minute intervals in which a replica used more than the recommended
-             *     reservation.
+             * @description How often a replica's past usage was higher than the reservation that is now recommended.
+             *     Usage is measured in intervals of 5 minutes, and this is the number of such intervals.
              */
             exceeded?: number | null;
             /**
@@ -188,8 +190,8 @@ export interface components {
             /**
              * Format: double
              * @description The money that you would save in 30 days if you followed the advice, summed over all
-             *     replicas of the job. For an idle job, this is the money that you would save if you stopped
-             *     the job.
+             *     replicas of the job. If the finding is that the job does almost nothing, this is the money
+             *     that you would save by stopping the job.
              */
             monthly_saving?: number | null;
             /** @description The project that the finding is about. Null if it is about the whole cluster. */
@@ -223,7 +225,8 @@ export interface components {
         };
         /**
          * @description An alert, as the API returns it. Alerts are raised by orch's built-in rules, or by rules in
-         *     Prometheus rule files. A test of a rule file against past metrics returns such rows too.
+         *     Prometheus rule files. You can also test a rule file against past metrics. The test returns the
+         *     alerts that would have fired, in this same format.
          */
         AlertRow: {
             /** @description The time since which the alert's condition holds. */
@@ -258,14 +261,14 @@ export interface components {
              */
             silence?: number | null;
             /**
-             * @description The alert's state. `resolved` occurs only in the result of testing a rule file against past
-             *     metrics.
+             * @description The alert's state. A current alert is `pending` or `firing`. The state `resolved` appears
+             *     only when you test a rule file against past metrics.
              */
             state: components["schemas"]["AlertState"];
             /**
-             * @description A short text about the alert. It is taken from the annotation `summary`, `description` or
-             *     `message`, in this order of preference. Without these annotations, it lists the alert's
-             *     labels.
+             * @description A short text about the alert. The text is the value of the alert's annotation `summary`, or
+             *     else `description`, or else `message`. If the alert has none of these annotations, the text
+             *     lists the alert's labels.
              */
             summary: string;
             /**
@@ -297,7 +300,10 @@ export interface components {
             for: string;
             /** @description The name of the rule's group in its Prometheus rule file. Empty for a built-in rule. */
             group: string;
-            /** @description The rule's health: `ok`, `err`, or `unknown` before its first evaluation. */
+            /**
+             * @description Whether the rule can be evaluated. `ok`: the evaluation works. `err`: the evaluation fails.
+             *     `unknown`: the rule has not been evaluated yet.
+             */
             health: string;
             /** @description The labels that the rule sets. */
             labels: {
@@ -395,16 +401,17 @@ export interface components {
             /** @description The node; absent if the replica is not placed. */
             node?: string | null;
             /**
-             * @description The addresses of those ports that are not reached at the node's address. Each key is a
-             *     port's name, and its value is the address at which that port is reached.
+             * @description The address of each port that has an address other than the node's. Each key is a port's
+             *     name in the job file. The value is the address at which clients reach that port.
              */
             port_addresses?: {
                 [key: string]: string;
             };
             /**
-             * @description The port numbers at which the allocation is reached, by the port's name in the job file.
-             *     Usually these are ports of the node. If the allocation is attached only to cluster networks
-             *     (overlay networks across nodes), the numbers are those of the ports inside the container.
+             * @description The ports at which clients reach the allocation. Each key is a port's name in the job file,
+             *     and the value is the port number. Usually this is a port on the node. It is the port inside
+             *     the container if the allocation uses only cluster networks. A cluster network is an overlay
+             *     network that spans nodes.
              */
             ports: {
                 [key: string]: number;
@@ -420,9 +427,10 @@ export interface components {
             reason_code?: string | null;
             /**
              * Format: int32
-             * @description How often the replica was restarted or rescheduled while it ran this version of the job. The
-             *     count includes the replica's earlier allocations. Absent if the count equals this
-             *     allocation's own number of restarts, or if this allocation has ended.
+             * @description The replica's total number of restarts, counted over this allocation and the replica's
+             *     earlier allocations that ran the same version of the job. Rescheduling the replica also
+             *     counts as a restart. Absent if all of these restarts happened in this allocation. Also
+             *     absent if this allocation has ended.
              */
             replica_restarts?: number | null;
             /**
@@ -506,7 +514,7 @@ export interface components {
             job: string;
             /**
              * Format: int64
-             * @description Memory in bytes, without page cache that the kernel can drop.
+             * @description The memory in use, in bytes. Page cache is not counted if the kernel can free it.
              */
             memory: number;
             /**
@@ -565,8 +573,8 @@ export interface components {
             project: string;
             /**
              * Format: int32
-             * @description The number of the replica whose metric differs from that of the other replicas. Absent if
-             *     the anomaly concerns the whole service, whose metric differs from its past values.
+             * @description The number of the replica that behaves differently from the service's other replicas. Absent
+             *     if the anomaly concerns the whole service.
              */
             replica?: number | null;
             /**
@@ -575,15 +583,18 @@ export interface components {
              */
             sentence: string;
             /**
-             * @description The measurement: `cpu` (cores per replica), `memory` (bytes per replica), `requests`,
-             *     `errors` (both per second) or `latency` (seconds).
+             * @description The metric that was outside its range: `cpu` (cores per replica), `memory` (bytes per
+             *     replica), `requests` (per second), `errors` (per second) or `latency` (seconds).
              */
             signal: string;
-            /** @description The start of the first measurement outside the range. */
+            /**
+             * @description The time when the anomaly began. This is the start of the first measured interval in which
+             *     the metric was outside its expected range.
+             */
             started_at: components["schemas"]["Time"];
             /**
              * Format: double
-             * @description The value when the anomaly was detected.
+             * @description The metric's measured value when the anomaly was detected.
              */
             value: number;
         };
@@ -638,9 +649,10 @@ export interface components {
             size: number;
         };
         /**
-         * @description One entry in the list of the artifacts of a workflow's run. The entry has the artifacts of one
-         *     step. Artifacts are the files that a step has stored. A step with a `matrix` runs once for each
-         *     combination of values. Each combination is called a cell, and has its own set of artifacts.
+         * @description The files that one step has stored in one run of a workflow. Such files are called artifacts. A
+         *     step can have a `matrix`, which holds lists of values. The step then runs once for each
+         *     combination of these values. Each combination is called a cell, and has its own set of
+         *     artifacts.
          */
         ArtifactSet: {
             /**
@@ -698,9 +710,9 @@ export interface components {
             code?: string | null;
             /**
              * Format: int64
-             * @description One row can summarize several refused requests, or report that several rows of the audit log
-             *     were lost. In such a row, this is the number of those requests or lost rows. Absent if the
-             *     number is 1.
+             * @description The number of refused requests, if this row summarizes several such requests. If this row
+             *     reports that rows are missing from the audit log, this is the number of missing rows. Absent
+             *     if the number is 1.
              */
             count?: number | null;
             /**
@@ -715,16 +727,17 @@ export interface components {
             from?: string | null;
             /**
              * @description The SHA-256 digest that chains the rows, so that changes to the log can be detected. The
-             *     digest is computed from the previous row's hash, and from the text of this row that precedes
-             *     this field.
+             *     digest is computed from two inputs: the previous row's hash, and this row's own text up to
+             *     the field `hash`.
              */
             hash?: string;
             /**
              * Format: int64
-             * @description The sequence number of the change that the request made to the cluster's state. Usually this
-             *     is the index of the last Raft log entry that the request wrote. If the request wrote a
-             *     variable, the number is the index of that write. If the request added a server, agent or
-             *     proxy to the cluster, the number is the index of that admission.
+             * @description The number of the Raft log entry that holds the change made by the request. The Raft log
+             *     records all changes of the cluster's state, and is separate from the audit log. If the
+             *     request wrote several entries, this is usually the last one. If the request wrote a
+             *     variable, this is the entry with that write. If a server, agent or proxy asked to join the
+             *     cluster, this is the entry that admitted the new member.
              */
             index?: number | null;
             /** @description The jobs that the request changed, with their new versions. */
@@ -822,9 +835,10 @@ export interface components {
              *     was submitted. `load`: the measured load needs this number. `minimum`: the number is the
              *     service's minimum. `schedule`: the service's scaling schedule sets this number. `forecast`:
              *     the predicted load needs this number. `idle`: the service had no requests, and needs no
-             *     replica. `requested`: the service had requests, and needs at least one replica. `pinned`: an
-             *     operator has fixed the number temporarily. `unpinned`: the period for which an operator
-             *     fixed the number has ended. `stabilizing`: the autoscaler is waiting before it scales down.
+             *     replica. `requested`: the service has received requests, so it needs at least one replica.
+             *     `pinned`: an operator has fixed the number temporarily. `unpinned`: the period for which an
+             *     operator fixed the number has ended. `stabilizing`: the autoscaler is waiting before it
+             *     scales down.
              */
             cause: string;
             /** @description The time when the decision was made. */
@@ -990,21 +1004,22 @@ export interface components {
          */
         BackupRow: {
             /**
-             * @description The backup's author. A caller becomes the author by giving the repository's password in a
-             *     request that creates or replaces the backup. Not set if the author is unknown.
+             * @description The user or token on whose behalf the backup runs. This is the last caller who supplied the
+             *     repository's password when creating or replacing the backup. Not set if that caller is
+             *     unknown.
              */
             author?: string | null;
             /**
-             * @description Warnings about the removal of old snapshots. For example, another cluster may write to the
-             *     same repository. Or old snapshots may be kept until an operator confirms their removal. The
-             *     backup's general list `warnings` includes these warnings too.
+             * @description Warnings about the removal of old snapshots. For example, a warning can say that old
+             *     snapshots are kept until an operator confirms their removal. Another warning says that a
+             *     second cluster writes to the same repository. The field `warnings` repeats these warnings.
              */
             expiry_warnings?: string[];
             last_success_at?: components["schemas"]["Time"] | null;
             /**
-             * @description The volumes that seem to have lost data. In each of these volumes, a run of the backup has
-             *     found much less data than earlier snapshots have. The backup's list `warnings` also reports
-             *     each such volume in words.
+             * @description The volumes that seem to have lost data. A volume is listed if a run of the backup found the
+             *     volume much smaller than in earlier snapshots. The field `warnings` also has a message about
+             *     each such volume.
              */
             losses?: components["schemas"]["BackupLossRow"][];
             /** @description The backup's current problem; may be empty. */
@@ -1080,8 +1095,8 @@ export interface components {
              */
             uploaded_bytes: number;
             /**
-             * @description A warning that a volume seems to have lost data, or that the run has left work for a later
-             *     run.
+             * @description A warning from the run, for example that a volume seems to have lost data, or that the
+             *     removal of old snapshots was postponed.
              */
             warning?: string | null;
         };
@@ -1152,35 +1167,32 @@ export interface components {
             keep_last: number | null;
             /**
              * Format: int32
-             * @description The number of monthly snapshots to keep. A monthly snapshot is the last snapshot of a month.
-             *     The newest ones are kept, and months without a snapshot don't count. This setting needs the
-             *     cluster's storage format 5. A cluster has that format once all its servers run release 0.5
-             *     or later.
+             * @description For how many of the most recent months the backup keeps the month's last snapshot. Months
+             *     without a snapshot don't count. This setting needs the cluster's storage format 5. A cluster
+             *     has that format once all its servers run release 0.5 or later.
              * @default null
              */
             keep_monthly: number | null;
             /**
              * Format: int32
-             * @description The number of weekly snapshots to keep. A weekly snapshot is the last snapshot of a week.
-             *     The newest ones are kept, and weeks without a snapshot don't count. This setting needs the
-             *     cluster's storage format 5. A cluster has that format once all its servers run release 0.5
-             *     or later.
+             * @description For how many of the most recent weeks the backup keeps the week's last snapshot. Weeks
+             *     without a snapshot don't count. This setting needs the cluster's storage format 5. A cluster
+             *     has that format once all its servers run release 0.5 or later.
              * @default null
              */
             keep_weekly: number | null;
             /**
              * Format: int32
-             * @description The number of yearly snapshots to keep. A yearly snapshot is the last snapshot of a year.
-             *     The newest ones are kept, and years without a snapshot don't count. This setting needs the
-             *     cluster's storage format 5. A cluster has that format once all its servers run release 0.5
-             *     or later.
+             * @description For how many of the most recent years the backup keeps the year's last snapshot. Years
+             *     without a snapshot don't count. This setting needs the cluster's storage format 5. A cluster
+             *     has that format once all its servers run release 0.5 or later.
              * @default null
              */
             keep_yearly: number | null;
             /**
-             * @description Whether to save all volumes without pausing the jobs that use them. If false, each volume is
-             *     first copied on its node. The job that uses the volume is then paused briefly, so that the
-             *     copy is consistent.
+             * @description Whether to save all volumes without pausing the jobs that use them. If false, the backup
+             *     makes a local copy of each volume before the upload. To get a consistent copy, the backup
+             *     briefly pauses the job that uses the volume.
              * @default false
              */
             live: boolean;
@@ -1198,8 +1210,8 @@ export interface components {
              */
             max_pause: string | null;
             /**
-             * @description The region of the S3 bucket [default: the region in the host name if that is one of
-             *     Amazon's, otherwise us-east-1].
+             * @description The region of the S3 bucket. For a bucket at Amazon, the default is the region in the host
+             *     name of the repository's URL. Otherwise, the default is us-east-1.
              * @default null
              */
             region: string | null;
@@ -1247,9 +1259,9 @@ export interface components {
             /** @description The names of the volumes in the snapshot, or `cluster` if it has the cluster's state. */
             contents: string[];
             /**
-             * @description Whether the snapshot's original data is not in this cluster now. That is the case if another
-             *     cluster made the snapshot. It is also the case if the volume's data on the snapshot's node
-             *     was reset or removed after the snapshot was taken.
+             * @description Whether the snapshot was taken from data that this cluster does not have now. True if
+             *     another cluster made the snapshot. Also true if a saved volume has since been reset or
+             *     removed on the node where the snapshot was taken.
              */
             earlier: boolean;
             /** @description The node or server that the snapshot comes from. */
@@ -1257,14 +1269,14 @@ export interface components {
             /** @description The first digits of the snapshot's ID, as restic shows them. */
             id: string;
             /**
-             * @description Whether the snapshot may be inconsistent. True if files changed during the backup, because
-             *     the job that uses the files was not paused. Agents older than version 0.5.0 don't record
-             *     such changes.
+             * @description Whether the snapshot may be inconsistent. True if the job that uses the volumes kept running
+             *     during the backup, and files changed in that time. Agents older than version 0.5.0 don't
+             *     record such changes.
              */
             may_be_torn?: boolean;
             /**
-             * @description Whether the snapshot was made by the cluster that answers this request. Set only in the list
-             *     of a backup's snapshots.
+             * @description Whether this cluster made the snapshot, and not another cluster that uses the same
+             *     repository. Set only in the response that lists a backup's snapshots.
              */
             own?: boolean;
         };
@@ -1285,8 +1297,8 @@ export interface components {
          * @description The state of a scheduled backup. `pending`: the backup has not run yet. `running`: a run is
          *     in progress. `succeeded`, `failed`: the outcome of the last run. `late`: a run is overdue.
          *     `paused`: the backup waits until you start a run by hand, so that you can restore data
-         *     first. A new backup is paused if the repository already has snapshots under the backup's
-         *     name. A backup is also paused when a restore of the cluster's state brings the backup back.
+         *     first. A new backup starts in this state if its repository already has snapshots under the
+         *     backup's name. So does a backup that was recreated by a restore of the cluster's state.
          *     `suspended`: no run starts, because whoever set up the backup no longer has a valid token or
          *     a required permission.
          * @enum {string}
@@ -1318,10 +1330,10 @@ export interface components {
         BackupWritten: {
             /**
              * Format: int64
-             * @description The number of existing snapshots that would expire under the request's new settings for how
-             *     long snapshots are kept. These snapshots are not removed until you confirm the removal. To
-             *     confirm, start a run of the backup with the parameter `accept_expiry`. Set only in the
-             *     response to a `PUT` of the backup, and only if the number is known.
+             * @description The number of existing snapshots that would expire because the request has changed how long
+             *     snapshots are kept. These snapshots stay until you confirm their removal. To confirm, start
+             *     a run of the backup with the parameter `accept_expiry`. Set only in the response to a `PUT`
+             *     of the backup, and only if the number is known.
              */
             held_snapshots?: number | null;
             /**
@@ -1364,9 +1376,9 @@ export interface components {
             digests: string[];
         };
         /**
-         * @description A job that keeps another job from starting until an operator acts. The blocking job is reported
-         *     in the status of the waiting job. The waiting job depends on the blocking job, directly or
-         *     through further jobs.
+         * @description A dependency that prevents a job from starting, in the status of the job that waits. The
+         *     dependency, called the blocking job, has a problem that an operator must solve. It can be a
+         *     direct dependency, or a dependency of a dependency.
          */
         BlockingJob: {
             /** @description Whether the blocking job exists. */
@@ -1439,8 +1451,8 @@ export interface components {
              */
             cell: number;
             /**
-             * @description The job version or workflow run that this cell has started. Present only if the step starts
-             *     another job or workflow, and only while the cell is running.
+             * @description A step can start another job or workflow. This field then names the version of that job, or
+             *     the run of that workflow. Present only while the cell is running.
              */
             job?: string | null;
             /** @description The combination of matrix values that this cell runs with, by name. */
@@ -1453,16 +1465,16 @@ export interface components {
             outputs?: Record<string, never>;
             question?: components["schemas"]["QuestionRow"] | null;
             /**
-             * @description A stable, machine-readable code for the reason for the current state, if that reason has a
-             *     code.
+             * @description A stable, machine-readable code that says why the current state was reached. Absent if the
+             *     reason has no code.
              */
             reason_code?: string | null;
             /** @description The cell's state, which has the same possible values as a step's state. */
             state: components["schemas"]["StepRowState"];
             /**
-             * @description The explanation of the current state, without a suggested command. The full explanation is
-             *     in the field `message`, and may end with a command that the user can enter to continue the
-             *     run. This field is present only if `message` ends with such a command.
+             * @description A shorter form of the field `message`, which explains the current state. `message` may end
+             *     by suggesting a command that continues the run. This field has the same text without that
+             *     suggestion. Absent if `message` suggests no command.
              */
             summary?: string | null;
         };
@@ -1488,9 +1500,9 @@ export interface components {
             /** @description The reason why the certificate authority has not issued the certificate. */
             problem?: string | null;
             /**
-             * @description The state of the certificate. While orch is obtaining or renewing the certificate, the value
-             *     is instead the state of orch's request to the certificate authority. The value is `skipped`
-             *     if orch requests no certificate for the host name.
+             * @description The state of the certificate, such as `valid` or `expired`. The values `waiting` and
+             *     `failed` refer to orch's request to a certificate authority for a new or renewed
+             *     certificate. `skipped` means that orch requests no certificate for the host name.
              */
             state?: components["schemas"]["CertificateState"];
             valid_until?: components["schemas"]["Time"] | null;
@@ -1498,10 +1510,11 @@ export interface components {
             warnings?: string[];
         };
         /**
-         * @description The state of a TLS certificate, or of orch's request for one from an ACME certificate
-         *     authority. `valid`: the certificate exists and is valid. `expired`: the certificate has
-         *     expired. `waiting`: the request is not finished. `failed`: the request has failed.
-         *     `skipped`: orch requests no certificate for this host name.
+         * @description The state of the TLS certificate for a host name. orch can request certificates from a
+         *     certificate authority, through the ACME protocol. `valid`: the certificate exists and is
+         *     valid. `expired`: the certificate has expired. `waiting`: a requested certificate is not
+         *     issued yet. `failed`: the request for a certificate has failed. `skipped`: orch requests no
+         *     certificate for this host name.
          * @enum {string}
          */
         CertificateState: "valid" | "expired" | "waiting" | "failed" | "skipped";
@@ -1597,8 +1610,8 @@ export interface components {
             checksum: string;
             /**
              * Format: int32
-             * @description The version of the storage format that the cluster uses for its state. It is the newest
-             *     format that all servers support. Release 0.5 supports format 5.
+             * @description The version of the storage format that the cluster uses for its state. The cluster uses the
+             *     newest format that all servers support. For example, orch 0.5 supports format 5.
              */
             format?: number;
             /** @description The server that responded. */
@@ -1648,8 +1661,8 @@ export interface components {
             cost_wasted?: number | null;
             /**
              * Format: double
-             * @description The trend of the project's CPU usage: its change per week, in percent of the mean usage.
-             *     Null if fewer than 4 days were measured.
+             * @description How much the project's CPU usage rises or falls per week, as a percentage of the project's
+             *     mean CPU usage. Null if fewer than 4 days were measured.
              */
             cpu_trend_percent?: number | null;
             /**
@@ -1669,8 +1682,8 @@ export interface components {
             memory_gib_hours_wasted: number;
             /**
              * Format: double
-             * @description The trend of the project's memory usage: its change per week, in percent of the mean usage.
-             *     Null if fewer than 4 days were measured.
+             * @description How much the project's memory usage rises or falls per week, as a percentage of the
+             *     project's mean memory usage. Null if fewer than 4 days were measured.
              */
             memory_trend_percent?: number | null;
             /** @description The project. */
@@ -1679,9 +1692,9 @@ export interface components {
             total: components["schemas"]["Hours"];
         };
         /**
-         * @description A parameter that chooses how current a read must be. `linearizable` includes every write that
-         *     was acknowledged before the read. `stale` returns the state of the answering server, which may
-         *     lag.
+         * @description A parameter that chooses how up to date the data in the response must be. With `linearizable`,
+         *     the data includes every write that was acknowledged before this request. With `stale`, the
+         *     server returns its own copy of the data, which may lack the latest writes.
          * @enum {string}
          */
         ConsistencyChoice: "linearizable" | "stale";
@@ -1745,9 +1758,9 @@ export interface components {
              */
             disposable: boolean;
             /**
-             * @description The volume's most recent former copies, newest first. A former copy was moved away or lost.
-             *     If one page of the list of volumes has several copies of this volume, only the first of them
-             *     has this field.
+             * @description The copies that the volume used to have, and that were moved away or lost. Only the most
+             *     recent ones are listed, newest first. To avoid repetition, each page of a response has this
+             *     list only once per volume, with the volume's first copy on that page.
              */
             former_copies?: components["schemas"]["FormerCopyRow"][];
             last_backup_at?: components["schemas"]["Time"] | null;
@@ -1763,9 +1776,9 @@ export interface components {
              */
             replicas: string[];
             /**
-             * @description Whether this copy was lost, and has reappeared after the volume's jobs had continued without
-             *     the lost data. That can happen when a lost host returns. An operator then has to choose
-             *     which copy the jobs use, or remove this one.
+             * @description Whether this copy was lost and has come back, for example because a lost host has returned.
+             *     True only if the volume's jobs have continued without this copy in the meantime. An operator
+             *     then has to choose which copy the jobs use, or remove this copy.
              */
             returned?: boolean;
             /**
@@ -1812,8 +1825,8 @@ export interface components {
              */
             projection: number;
             /**
-             * @description The most expensive runs that the cluster still stores. A run can start other runs. Their
-             *     spending is included in the row of the run that started them.
+             * @description The most expensive runs that the cluster still stores. If a run has started other runs, its
+             *     row includes what those other runs have spent.
              */
             runs: components["schemas"]["Spending"][];
             /** @description The start of the reported period: the requested start time, rounded down to midnight UTC. */
@@ -1833,7 +1846,11 @@ export interface components {
              */
             workflows: components["schemas"]["Spending"][];
         };
-        /** @description A request to store the Marathon definition of a job that was migrated from Marathon to orch. */
+        /**
+         * @description A request to store a job's original Marathon definition, after the job was migrated from the
+         *     orchestrator Marathon to orch. orch's Marathon-compatible API then shows the stored definition.
+         *     The job itself does not change.
+         */
         DeclareRequest: {
             /** @description The definition of the app or pod, in the JSON format of Marathon's API. */
             definition: Record<string, never>;
@@ -1927,8 +1944,9 @@ export interface components {
          */
         DeploymentRow: {
             /**
-             * @description The reason why the deployment failed. Present only if the job was reverted to an earlier
-             *     version after the failure. The text does not mention the revert.
+             * @description The reason why the deployment failed. Present only if the job was then reverted to an
+             *     earlier version. The field `reason` describes both the failure and the revert, while this
+             *     field describes only the failure.
              */
             cause?: string | null;
             /** @description The time of the last change of the deployment's status. */
@@ -1950,10 +1968,10 @@ export interface components {
             /** @description The job's name in its project. */
             job: string;
             /**
-             * @description Whether the deployment is waiting to be promoted. Promotion lets the deployment replace the
-             *     remaining old replicas. A canary deployment waits for promotion once all canaries are ready.
-             *     Canaries are the first replicas of the new version. A blue-green deployment waits for
-             *     promotion once all replicas of the new version are ready.
+             * @description Whether the deployment is waiting to be promoted. Promotion is the approval to replace the
+             *     remaining old replicas. A canary deployment waits for this approval once its first few new
+             *     replicas (the canaries) are ready. A blue-green deployment waits once all of its new
+             *     replicas are ready.
              */
             needs_promotion: boolean;
             progress?: components["schemas"]["DeploymentProgress"] | null;
@@ -2011,9 +2029,9 @@ export interface components {
             /** @description The number of steps that are done. */
             done: number;
             /**
-             * @description Whether the deployment waits for an operator at a step that is not the last step. Resume the
-             *     deployment to continue with the later steps. If you promote the deployment instead, the
-             *     later steps are skipped, and the remaining old replicas are replaced.
+             * @description Whether the deployment is waiting for an operator, and has more steps to do. The operator
+             *     has two choices. Resuming the deployment continues with the next step. Promoting the
+             *     deployment skips the remaining steps, and replaces all old replicas.
              */
             needs_resume: boolean;
             /**
@@ -2030,8 +2048,8 @@ export interface components {
             /** @description The time when the wait began. */
             since: components["schemas"]["Time"];
             /**
-             * @description What happens when the wait ends by itself, in words, for example that a replica then counts
-             *     as healthy. Empty if the wait has no such end.
+             * @description A text that says what happens when the waiting time is over. For example, a replica may
+             *     count as healthy from then on. Empty if the wait has no fixed end time.
              */
             then?: string;
             until?: components["schemas"]["Time"] | null;
@@ -2110,8 +2128,9 @@ export interface components {
             /** @description The allocation. */
             allocation: string;
             /**
-             * @description Whether the allocation belongs to a service and has no replacement on another node yet. If
-             *     the drain's deadline passed now, the allocation would be stopped without a replacement.
+             * @description Whether the allocation is a replica of a service, and still lacks a replacement on another
+             *     node. A drain can have a deadline, at which all remaining allocations are stopped. If this
+             *     field is true, reaching the deadline now would leave the service with one replica fewer.
              */
             alone?: boolean;
             /**
@@ -2120,8 +2139,9 @@ export interface components {
              */
             message: string;
             /**
-             * @description Whether the drain will move or stop the allocation without waiting for the drain's deadline.
-             *     If false, the allocation runs until it ends by itself, or until that deadline passes.
+             * @description Whether the drain is going to remove the allocation from the node, by moving or stopping the
+             *     allocation. If false, the allocation keeps running until its tasks end. If the drain has a
+             *     deadline, the allocation is stopped at the deadline in either case.
              */
             moves: boolean;
             /** @description The allocation's replica, for example `db.0`. */
@@ -2170,18 +2190,19 @@ export interface components {
             /** @description The volume's progress, or why it can't move. */
             message: string;
             /**
-             * @description The volume's name in the container engine. Some unnamed (anonymous) volumes are deleted
-             *     together with their container. Such a volume appears as `REPLICA:PATH`, where `PATH` is the
-             *     mount path. The name `(anonymous)` stands for all unnamed volumes that the drain has not
-             *     examined yet.
+             * @description The volume's name in the container engine, such as Docker. Two special forms are used for
+             *     anonymous (unnamed) volumes. The form `REPLICA:PATH` gives the replica and the mount path of
+             *     a volume that is deleted when its container is deleted. The text `(anonymous)` is a
+             *     placeholder for all anonymous volumes that the node's agent has not checked yet.
              */
             name: string;
             plan?: components["schemas"]["MovePlan"] | null;
             /** @description The volume's project. */
             project: string;
             /**
-             * @description The node to which the volume moves. While the drain is still examining the volume, this is
-             *     the drained node itself. Absent if the volume can't move.
+             * @description The node to which the volume moves; absent if the volume can't move. One entry can be a
+             *     placeholder for the unnamed volumes that the node's agent has not checked yet. In that
+             *     entry, this field has the name of the node that is being drained.
              */
             to?: string | null;
         };
@@ -2328,8 +2349,9 @@ export interface components {
              */
             node?: string | null;
             /**
-             * @description The path of the variable that the event is about. In an event about a policy, a node pool,
-             *     an alert rule or a rule file, the name of that object.
+             * @description The path or name of the object that the event is about. For a variable, this is the
+             *     variable's path. For a policy, a node pool, an alert rule or a file of alert rules, this is
+             *     the object's name.
              */
             path?: string | null;
             /** @description The project of the job, deployment, allocation or variable that the event is about. */
@@ -2341,7 +2363,8 @@ export interface components {
             reason_code?: string | null;
             /**
              * Format: int32
-             * @description The replica number. In an event about a run of a workflow, the run's number instead.
+             * @description The number of the replica that the event is about. If the event is about a run of a
+             *     workflow, this is the run's number.
              */
             replica?: number | null;
             state?: components["schemas"]["EventState"] | null;
@@ -2368,16 +2391,17 @@ export interface components {
         EventRowKind: "job" | "deployment" | "allocation" | "run" | "node" | "variable" | "secret" | "project" | "policy" | "access" | "alert" | "anomaly" | "pool" | "source" | "volume" | "backup" | "release" | "marathon" | "time" | "restored";
         /**
          * @description The state that an event reports for an allocation or a node. A node is `ready`, `lost` (its
-         *     heartbeats have stopped) or `left` (its agent has signed off). An allocation is `pending`,
-         *     `starting`, `running`, `stopping`, `stopped`, `complete`, `failed` or `lost`.
+         *     heartbeats have stopped) or `left` (its agent has stopped all tasks and left the cluster).
+         *     An allocation is `pending`, `starting`, `running`, `stopping`, `stopped`, `complete`,
+         *     `failed` or `lost`.
          * @enum {string}
          */
         EventState: "pending" | "starting" | "running" | "stopping" | "stopped" | "complete" | "failed" | "lost" | "ready" | "left";
         /**
-         * @description An exception for one existing job, in the status of a project. An exception lets a job keep a
-         *     setting that would be refused for a new job. The job already had the setting before the cluster
-         *     began to enforce permissions and to separate projects. An example of such a setting is a host
-         *     name that another project owns.
+         * @description A setting that an older job may keep, although orch would refuse the same setting in a new job.
+         *     An example is the use of a host name that another project owns. A job gets such an exception if
+         *     the job already had the setting when access control was turned on in the cluster. The exceptions
+         *     are listed in the status of a project.
          */
         ExceptionRow: {
             /** @description The job. */
@@ -2388,8 +2412,9 @@ export interface components {
              */
             keeps: string;
             /**
-             * @description The permission that would be needed to submit a new job with the same setting. Empty if the
-             *     exception lets the job use something that another project owns, such as a host name.
+             * @description The permission that a user would need to submit a new job with the same setting. Empty if
+             *     the exception is not about a permission, but about using something that another project
+             *     owns, such as a host name.
              */
             permission: string;
             /** @description The job's project. */
@@ -2449,16 +2474,17 @@ export interface components {
              */
             awaited_proxies?: string[];
             /**
-             * @description Where the proxies accept traffic for this port. An entry has one of two forms. It is either
-             *     a host name followed by a path, or a port on which the proxies listen, such as `port 10000`.
+             * @description Where clients reach this port through the proxies. An entry is either a host name with a URL
+             *     path, such as `shop.example.org/admin`, or a listening port of the proxies, such as `port
+             *     10000`.
              */
             places: string[];
             /** @description The port's name. */
             port: string;
             /**
              * @description The problems of the exposed port, in words. For example, a proxy can't reach the job, has
-             *     not seen the job's last change, or could not open a listening port. Warnings about the
-             *     port's load balancer options are listed too.
+             *     not seen the job's last change, or could not open a listening port. The list also has
+             *     warnings about the load balancer options that the job file sets for the port.
              */
             problems?: string[];
             /**
@@ -2581,7 +2607,7 @@ export interface components {
          *     one node. A former copy has been moved away or lost.
          */
         FormerCopyRow: {
-            /** @description The time since which the volume no longer has the copy. */
+            /** @description The time when the copy became a former copy. */
             ended_at: components["schemas"]["Time"];
             last_mounted_at?: components["schemas"]["Time"] | null;
             /** @description The replica that last mounted the copy for writing. */
@@ -2631,8 +2657,8 @@ export interface components {
             teardown_at?: components["schemas"]["Time"] | null;
             /**
              * Format: int32
-             * @description The number of ended tasks whose final Mesos status update the framework has not yet
-             *     acknowledged.
+             * @description The number of tasks that have ended, but whose end the framework has not yet acknowledged.
+             *     In the Mesos API, a framework must acknowledge the status update that reports a task's end.
              */
             unacknowledged: number;
         };
@@ -2648,8 +2674,9 @@ export interface components {
             /** @description The owning project. */
             project: string;
             /**
-             * @description The status of the step that waits for approval. If the step runs once for each combination
-             *     of values in a `matrix`, the details of those executions are not included.
+             * @description The status of the step that waits for approval. A step with a `matrix` in the job file is
+             *     executed once for each combination of the matrix's values. This status leaves out the
+             *     details of the individual executions.
              */
             step: components["schemas"]["StepRow"];
         };
@@ -2720,7 +2747,7 @@ export interface components {
             memory_gib_hours: number;
             /**
              * Format: double
-             * @description Used GiB hours of memory.
+             * @description The memory that was used, in GiB multiplied by hours.
              */
             memory_gib_hours_used: number;
         };
@@ -2736,8 +2763,9 @@ export interface components {
             name: string;
         };
         /**
-         * @description The response that prepares a client for building a container image and pushing the image to a
-         *     project. The cluster's servers store pushed images, so no registry is needed.
+         * @description The response with what a client needs to know before building a container image and pushing the
+         *     image to a project. For example, the response says for which platforms to build. The cluster's
+         *     servers store pushed images, so no registry is needed.
          */
         ImageTargets: {
             /** @description Whether the server is the local development cluster that `orch dev` starts. */
@@ -2757,9 +2785,9 @@ export interface components {
         };
         /**
          * @description A row in the list of the container images that were pushed to a project. The cluster's servers
-         *     store pushed images, so no registry is needed. There is one row for each platform of an image.
-         *     An image's name can remain after the image has expired or was removed. Such a name also gets a
-         *     row.
+         *     store pushed images, so no registry is needed. There is one row for each platform of an image. A
+         *     pushed image expires when no stored job version or workflow run needs the image. The name of an
+         *     expired or removed image can stay in the list, as a row with an empty digest.
          */
         ImageView: {
             /**
@@ -2794,9 +2822,9 @@ export interface components {
             /** @description The image's platform, for example `linux/amd64`. Empty if the image has expired. */
             platform: string;
             /**
-             * @description What is wrong with the image, and the remedy. The text is a sentence without its subject,
-             *     which is the image's name. For example, the text may begin with
-             *     `has expired or was removed`.
+             * @description What is wrong with the image, and how to fix the problem. An example is a text that begins
+             *     with `has expired or was removed`. To get a full sentence, put the image's name before the
+             *     text.
              */
             problem?: string | null;
             /** @description The owning project. */
@@ -2804,17 +2832,14 @@ export interface components {
             /** @description The time of the push. */
             pushed_at: components["schemas"]["Time"];
         };
-        /**
-         * @description One import in the web console's list of imports. An import copies the data of a ZooKeeper
-         *     ensemble into orch.
-         */
+        /** @description One import in the web console's list of imports. An import copies data from ZooKeeper into orch. */
         ImportLine: components["schemas"]["ZkImportRow"] & {
             /** @description The operator's next step, in words. */
             next_step: string;
         };
         /**
-         * @description The data of the web console's page that lists all imports. An import copies the data of a
-         *     ZooKeeper ensemble into orch. The server sends this data and its updates over a WebSocket.
+         * @description The data of the web console's page that lists all imports. An import copies data from ZooKeeper
+         *     into orch. The server sends this data and its updates over a WebSocket.
          */
         ImportsView: {
             /** @description The imports, by name. */
@@ -2842,7 +2867,7 @@ export interface components {
             node?: string | null;
             /**
              * Format: int32
-             * @description The share that is done, from 0 to 100; absent if it is not known.
+             * @description The percentage of the work that is done, from 0 to 100; absent if it is not known.
              */
             percent?: number | null;
             /**
@@ -2866,9 +2891,8 @@ export interface components {
             allocation: string;
             /**
              * Format: int32
-             * @description The number of failures in the incident. A failure is counted when a task exits with an
-             *     error, or can't start. A failure is also counted when a task's child process is killed for
-             *     lack of memory.
+             * @description The number of failures in the incident. Three events count as a failure: a task exits with
+             *     an error, a task can't start, or an out-of-memory kill ends a child process of a task.
              */
             failures: number;
             /** @description The time of the first failure. */
@@ -2926,8 +2950,8 @@ export interface components {
             /** @description The caller that last saved the issuer's settings. */
             changed_by: string;
             /**
-             * @description The issuer's name, which role bindings use as ISSUER in `user:ISSUER/NAME` and
-             *     `group:ISSUER/NAME`.
+             * @description The issuer's name. When you grant a role to one of the issuer's users or groups, this name
+             *     is the ISSUER in `user:ISSUER/NAME` or `group:ISSUER/NAME`.
              */
             name: string;
             /** @description The issuer's settings. */
@@ -2940,9 +2964,9 @@ export interface components {
          */
         IssuerSettings: {
             /**
-             * @description The value that the claim `aud` must have when a program sends one of this issuer's JWTs
-             *     directly to the API. If no value is set, the API does not accept JWTs that are sent this
-             *     way.
+             * @description The required value of the claim `aud`, for programs such as CI jobs. Such a program does not
+             *     log in, but authenticates to the API with a JWT from this issuer. If this setting is absent,
+             *     the API does not accept such JWTs.
              * @default null
              */
             audience: string | null;
@@ -2973,8 +2997,9 @@ export interface components {
              */
             groups_claim: string | null;
             /**
-             * @description The separator between group names, if the claim with the user's groups is a single string
-             *     [default: the string is one group].
+             * @description The separator between group names. This is for issuers that send all of a user's groups in
+             *     one string, instead of a list. Without a separator, the whole string counts as the name of
+             *     one group.
              * @default null
              */
             groups_separator: string | null;
@@ -3021,9 +3046,9 @@ export interface components {
              */
             version: number;
             /**
-             * @description Warnings about side effects of the change. A warning can concern the job's volumes, the
-             *     job's migrations, or other jobs that were submitted together with this job. A migration is a
-             *     batch job that must succeed before this job starts.
+             * @description Warnings about side effects of the change. A warning can be about the job's volumes, or
+             *     about other jobs of the same release. A warning can also be about a batch job that must
+             *     succeed before this job starts, such as a database migration.
              */
             warnings?: string[];
         };
@@ -3047,10 +3072,10 @@ export interface components {
             /** @description The changed fields. */
             changes: components["schemas"]["FieldChange"][];
             /**
-             * @description The container images that the job would run, for each node. The list covers the nodes on
-             *     which the first replicas would be placed. For a workflow, or for replicas that get no node,
-             *     the list covers the nodes that could run the job. The list omits any image whose name orch
-             *     looks up at a registry each time a task starts.
+             * @description The container image that the job would run on each node. The list covers the nodes on which
+             *     the first replicas would be placed. If the plan has no node for the replicas, or the job is
+             *     a workflow, the list instead covers the nodes that could run the job. Some image names are
+             *     looked up in a registry at every start of a task. Those images are not listed.
              */
             images?: components["schemas"]["PlannedImage"][];
             /** @description Whether the change would apply without replacing the replicas that are running. */
@@ -3058,8 +3083,9 @@ export interface components {
             /** @description The job's name in its project. */
             job: string;
             /**
-             * @description The job's named volumes that are new to the cluster. Such a volume starts empty, unless a
-             *     volume of that name already exists on the node where the job runs.
+             * @description The job's named volumes of which the cluster has no record yet. Such a volume normally
+             *     starts empty. But if the job's node already has an unrecorded volume of the same name, the
+             *     job uses that volume and its data.
              */
             new_volumes?: string[];
             /** @description Replicas that would be placed, at once or step by step. */
@@ -3093,13 +3119,14 @@ export interface components {
             /**
              * Format: int32
              * @description The number of replicas that the job should have. For a system job, this is the number of
-             *     suitable nodes. For a workflow, this is the number of runs that have not ended. For a Mesos
-             *     framework, this is the number of tasks that have not ended.
+             *     suitable nodes. For a workflow, this is the number of unfinished runs. For a job that holds
+             *     the tasks of an external Mesos scheduler (a framework), this is the number of unfinished
+             *     tasks.
              */
             desired: number;
             /**
              * Format: int32
-             * @description Replicas of a service that have exited with code 0, and are not restarted.
+             * @description The number of the service's replicas that have exited with code 0 and will not be restarted.
              */
             exited?: number;
             /**
@@ -3121,8 +3148,8 @@ export interface components {
             /** @description The job's name in its project. */
             job: string;
             /**
-             * @description One line that says why some replicas are not ready. If there is no such reason, the line
-             *     summarizes the job's recent failures. May be empty.
+             * @description A one-line explanation of why some replicas are not ready. If there is nothing to explain,
+             *     the line summarizes the job's recent failures instead. May be empty.
              */
             message: string;
             /**
@@ -3157,8 +3184,8 @@ export interface components {
              *       failed), `exited` (all have exited with code 0, and are not restarted), `stopping`,
              *       `stopped`.
              *     - Batch jobs: `pending`, `starting`, `running`, `complete`, `failed`, `stopping`, `stopped`.
-             *     - Workflows: `running` while a run has not ended, then `failed` or `waiting` by how the last
-             *       one has ended; `stopped`.
+             *     - Workflows: `running` while a run has not ended, `failed` if the last run has failed,
+             *       otherwise `waiting` (for the next run), or `stopped` after a request to stop the job.
              *     - Frameworks: `running` while connected, `degraded` while disconnected, `stopping`,
              *       `stopped`.
              */
@@ -3220,18 +3247,18 @@ export interface components {
             autoscale?: components["schemas"]["AutoscaleStatus"] | null;
             blocked_by?: components["schemas"]["BlockingJob"] | null;
             /**
-             * @description Whether there is a version to roll back to. Such a version is older than the current
-             *     version, and was healthy. Its replicas must also differ from those of the current version.
+             * @description Whether the job can be rolled back. A rollback needs an earlier version that was healthy.
+             *     That version must also configure the replicas differently than the current version does.
              */
             can_roll_back?: boolean;
             /** @description The job's latest deployments, newest first. */
             deployments?: components["schemas"]["DeploymentRow"][];
             /**
              * Format: int64
-             * @description The earlier version on which the current version is based. Since that earlier version, only
-             *     the job's number of replicas, resources, secrets, variables or dependencies have changed.
-             *     For example, if version 3 was submitted and version 4 only scaled the job, this is 3. Not
-             *     set if the current version itself changed anything else.
+             * @description The earlier version from which the current version was derived. For example, if version 3
+             *     was submitted and version 4 only scaled the job, the value is 3. Set only if the changes
+             *     since the earlier version are limited to the number of replicas, resources, secrets,
+             *     variables and dependencies.
              */
             derived_from?: number | null;
             /** @description The job's ports that are exposed through proxies, and how they are reached. */
@@ -3266,16 +3293,20 @@ export interface components {
             /** @description A one-line summary of the job's state and the reason. */
             sentence?: string;
             source?: components["schemas"]["JobSource"] | null;
-            /** @description The current version as a job file, without passwords. */
+            /**
+             * @description The definition of the job's current version, in the format of a job file. Passwords are left
+             *     out.
+             */
             spec: Record<string, never>;
             /**
-             * @description The warnings that could only be detected after a replica had started, for example that an
-             *     image is missing. The job's general list `warnings` includes these too.
+             * @description The job's warnings about problems that orch can detect only after trying to start a replica,
+             *     for example a missing image. Each of these warnings also appears in the field `warnings`,
+             *     which lists all warnings about the job.
              */
             start_warnings?: string[];
             /**
-             * @description The fields of the job's Marathon app or pod definition that orch does not apply exactly as
-             *     given. Present only if the job was submitted through the Marathon-compatible API.
+             * @description Only for a job that was submitted as an app or pod through orch's Marathon-compatible API.
+             *     Lists the fields of the Marathon definition that orch does not apply exactly as written.
              */
             unmet?: string[];
             unplaced?: components["schemas"]["Unplaced"] | null;
@@ -3284,7 +3315,11 @@ export interface components {
              *     data of the volume. At most 20 rows are included.
              */
             volumes?: components["schemas"]["JobVolume"][];
-            /** @description Warnings about what may not work as expected, for example a volume that is not kept. */
+            /**
+             * @description Warnings about what may not work as expected. For example, the job's image may declare a
+             *     volume that the job file does not name, so that the volume's data is lost when a replica is
+             *     replaced.
+             */
             warnings?: string[];
         };
         /** @description One version in a job's history. Each change of a job creates a new version. */
@@ -3297,7 +3332,10 @@ export interface components {
              *     has changed), `secret changed`, `image changed`, `dependency changed`, `resized`.
              */
             change: string;
-            /** @description The changes since the previous version; empty for the oldest version kept. */
+            /**
+             * @description The changes since the previous version; empty for the oldest version that the cluster still
+             *     stores.
+             */
             changes: components["schemas"]["FieldChange"][];
             commit?: components["schemas"]["CommitRow"] | null;
             /** @description Whether this is the current version. */
@@ -3305,13 +3343,15 @@ export interface components {
             deployment?: components["schemas"]["VersionDeployment"] | null;
             /** @description The images that the version's image names resolved to. */
             images?: components["schemas"]["PinnedImage"][];
-            /** @description Whether a rollback would return to this version if the request named no version. */
+            /**
+             * @description Whether this version is the default target of a rollback. The default applies when a
+             *     rollback request names no version.
+             */
             is_rollback_target?: boolean;
             /**
-             * @description Warnings against rolling back to this version. A warning says that the version was part of a
-             *     release that was undone, or that the version's migration may not have run. A release is a
-             *     submission of several jobs together. A migration is a batch job that must succeed before
-             *     this job starts.
+             * @description Warnings about the risks of rolling back to this version. There are two kinds of warning.
+             *     One says that the version belongs to a release that was undone. The other says that the
+             *     version depends on a batch job, such as a database migration, which may not have succeeded.
              */
             rollback_warnings?: string[];
             /**
@@ -3327,8 +3367,8 @@ export interface components {
              */
             version: number;
             /**
-             * @description Whether all replicas of this version were ready at some time. If so, a rollback may choose
-             *     this version.
+             * @description Whether this version has ever had all replicas ready. If so, a rollback may choose this
+             *     version.
              */
             was_healthy?: boolean;
         };
@@ -3374,8 +3414,8 @@ export interface components {
         JobVolume: {
             last_backup_at?: components["schemas"]["Time"] | null;
             /**
-             * @description The volume's previous node, which still has the old copy. Present only if the volume was
-             *     moved from that node, and the job has not become ready since.
+             * @description The node from which the volume was moved. The old copy is still on that node. Present only
+             *     after a move, and only until the job becomes ready on the new node.
              */
             moved_from?: string | null;
             /** @description The volume's name in the container engine, such as Docker. */
@@ -3465,12 +3505,15 @@ export interface components {
              *     entry.
              */
             hash: string;
-            /** @description A stable, machine-readable code for the details of what happened, if they have a code. */
+            /**
+             * @description A stable, machine-readable code for the entry's message (the field `text`). Absent if the
+             *     message has no code.
+             */
             reason_code?: string | null;
             /**
-             * @description The name of the step that the entry is about. If the step executes once for each combination
-             *     of values in a `matrix`, the number of the execution is included. Absent if the entry is
-             *     about the whole run.
+             * @description The name of the step that the entry is about. A step with a `matrix` executes several times,
+             *     with different values. For such a step, the name is followed by the number of the execution.
+             *     Absent if the entry is about the whole run.
              */
             step?: string;
             /** @description The details of what happened, in words. It may be empty. */
@@ -3484,9 +3527,9 @@ export interface components {
          */
         LiveMessage: {
             /**
-             * @description The complete data of the view. The server sends the complete data as the first message, and
-             *     again if the client has fallen behind. If the server can't provide the view, the data is an
-             *     object with the field `problem`, which gives the reason.
+             * @description The complete data of the view. This is the first message. The server sends the complete data
+             *     again if the client falls behind in reading the updates. If the server can't provide the
+             *     view, the data is instead an object whose field `problem` gives the reason.
              */
             whole: Record<string, never>;
         } | {
@@ -3495,26 +3538,26 @@ export interface components {
         };
         /**
          * @description One entry in the response to a request for logs, sent as one line of `application/x-ndjson`.
-         *     Usually it is a line of a task's output. It can also be a notice in the field `note`, or an
-         *     error in the field `error`. If an allocation's output can't be read completely, the last entry
-         *     for that allocation is an error. The servers keep a copy of the last lines of a log. If the log
-         *     no longer exists, the response has those lines and then the error. Those lines have no timestamp
-         *     or stream name.
+         *     Usually the entry is a line of a task's output. Other entries have a notice in the field `note`,
+         *     or an error in the field `error`. If an allocation's output can't be read completely, the last
+         *     entry for that allocation is an error. If a log no longer exists, the response still has the
+         *     log's last lines, because the servers keep a copy of them. These copied lines have no timestamp
+         *     or stream name, and are followed by an error.
          */
         LogLine: {
             /** @description The line's timestamp: RFC 3339 with nanoseconds. */
             at?: string;
             /**
-             * @description Whether this is a context line. A context line does not match the search, and is sent only
-             *     because a nearby line matches. This occurs only if the request asked for context lines with
-             *     `before` or `after`.
+             * @description Whether this line is sent only because it is near a line that matches the request's search.
+             *     The request asks for such surrounding lines with the parameter `before` or `after`.
              */
             context?: boolean;
             /** @description The reason why the allocation's output can't be read any further. Absent on ordinary lines. */
             error?: string | null;
             /**
-             * @description Whether lines of the same task were skipped between the previous line and this one. This
-             *     occurs only if the request asked for context lines with `before` or `after`.
+             * @description Whether a search of the log has skipped lines of this task directly before this line. Set
+             *     only if the request also asked for the lines around each match, with the parameter `before`
+             *     or `after`.
              */
             gap?: boolean;
             /**
@@ -3545,9 +3588,9 @@ export interface components {
             /** @description A notice instead of output, for example that the replica is unreachable for now. */
             note?: string | null;
             /**
-             * @description Which lines are missing from an incomplete result. `earlier` means lines before the returned
-             *     ones, and `later` means lines after the returned ones. Present only in the notice that
-             *     reports the incomplete result.
+             * @description Which part of the log was left out of the response. `earlier`: lines before the returned
+             *     lines were left out. `later`: lines after the returned lines were left out. Present only if
+             *     this entry is a notice that the response is incomplete.
              */
             omitted?: string | null;
             /** @description The project. */
@@ -3599,7 +3642,10 @@ export interface components {
          *     token.
          */
         LoginFinished: components["schemas"]["TokenCreated"] & {
-            /** @description A warning that the login's token may lack some of the user's groups, with the reason. */
+            /**
+             * @description A warning that orch has found no groups for the user in this login, with the reason. Roles
+             *     that are granted to the user's groups then don't apply to the new API token.
+             */
             warning?: string | null;
         };
         /** @description A request to begin a user's login in a browser, through an OpenID Connect provider. */
@@ -3645,8 +3691,8 @@ export interface components {
          */
         MapConnection: {
             /**
-             * @description The job that opens the connections. The value is the placeholder `(proxy)` if clients
-             *     connect through a proxy, and orch can't tell to which job these clients belong.
+             * @description The job that opens the connections. For connections that arrive through a proxy, orch can't
+             *     always tell which job opened the connections. The value is then the placeholder `(proxy)`.
              */
             job: string;
             /**
@@ -3655,14 +3701,14 @@ export interface components {
              */
             open: number;
             /**
-             * @description The project of the job that opens the connections. Empty if `job` is the placeholder
-             *     `(proxy)`.
+             * @description The project of the job that opens the connections. Empty if the connections arrive through a
+             *     proxy and orch can't tell which job opened them.
              */
             project: string;
             /**
              * Format: int64
-             * @description The number of connections that were closed in the last minute. If the job's replicas are
-             *     busy, the true number may be higher than this count.
+             * @description The number of connections that were closed in the last minute. Under heavy load, orch may
+             *     miss some connections, so the true number may be higher.
              */
             recent?: number;
             /**
@@ -3810,8 +3856,9 @@ export interface components {
              */
             anonymous: components["schemas"]["AnonymousCaller"][];
             /**
-             * @description The jobs for which orch does not apply the Marathon app or pod definition exactly as sent.
-             *     Each entry is a job's name, in the form that the command `orch status` accepts.
+             * @description The jobs that differ from their Marathon app or pod definitions, because orch does not apply
+             *     some fields of the definition exactly as written. Each entry is a job's name, in the form
+             *     that the command `orch status` accepts.
              */
             unmet: string[];
         };
@@ -3830,15 +3877,16 @@ export interface components {
         MessageLimitRow: {
             /**
              * Format: int64
-             * @description The threshold, in bytes of stored messages, at which the cluster counts as nearly full.
-             *     While the cluster is nearly full, a project can add messages only if the project uses less
-             *     than its allowance (the field `share`).
+             * @description The cluster counts as nearly full once all projects together store this many bytes of
+             *     messages. The remaining space is a reserve, which is divided equally among the projects.
+             *     From then on, a project can add messages only if it stores less than its part of the
+             *     reserve.
              */
             nearly_full: number;
             /**
              * Format: int64
-             * @description The bytes of messages that each project may store even when the cluster-wide limit is nearly
-             *     reached.
+             * @description The number of bytes that is reserved for each project's messages. When the cluster is close
+             *     to its limit, a project can add messages only while it stores fewer bytes than this.
              */
             share: number;
             /**
@@ -3875,8 +3923,8 @@ export interface components {
         };
         /**
          * @description A message of a topic, in a response. A topic is a message queue. Handing the message to a
-         *     consumer is called a delivery. If no consumer processes the message, the message is set aside,
-         *     and is then called a dead letter.
+         *     consumer is called a delivery. A dead letter is a message that was set aside because its
+         *     deliveries failed.
          */
         MessageRow: {
             /** @description The time when the message was published. */
@@ -3928,10 +3976,11 @@ export interface components {
             subject: string;
         };
         /**
-         * @description The phase of an import or a live migration of ZooKeeper data to orch. `following`: orch
-         *     applies the ensemble's new transactions as they happen. `cut_over`: the copied tree has
-         *     replaced the one that orch serves to clients. `stopped`: an operator has to solve a problem.
-         *     `finished`: clients stay on orch. `rolled_back`: clients have returned to the ensemble.
+         * @description The phase of an import or a live migration of ZooKeeper data to orch. `following`: the data
+         *     has been copied from ZooKeeper, and orch applies ZooKeeper's new transactions as they
+         *     happen. `cut_over`: orch now serves the copied data to ZooKeeper clients. `stopped`: the
+         *     import can't continue until an operator solves a problem. `finished`: the migration is
+         *     complete, and clients stay on orch. `rolled_back`: clients have returned to ZooKeeper.
          * @enum {string}
          */
         MigrationPhase: "copying" | "catching_up" | "following" | "cut_over" | "stopped" | "finished" | "rolled_back" | "aborted";
@@ -3980,16 +4029,16 @@ export interface components {
             /** @description The bandwidth limit in bytes a second, for example `20Mi` [default: no limit]. */
             bandwidth?: string | null;
             /**
-             * @description Whether to change nothing, and only check that the move is possible, measure the volumes,
-             *     and estimate how long their jobs would be stopped.
+             * @description Whether to only plan the move, without changing anything. A dry run checks that the move is
+             *     possible, measures the volumes, and estimates the downtime of the jobs.
              */
             dry_run?: boolean;
             /** @description The node that has the volume. */
             from: string;
             /**
-             * @description Whether the move writes directly over outdated data on the new node. An earlier move of the
-             *     same volumes may have left such data there. That saves the disk space for a second copy, but
-             *     the outdated data is lost if the move fails.
+             * @description Whether to overwrite an outdated copy of the volume on the new node. Such a copy exists if
+             *     the volume was moved away from that node earlier. If true, the node needs no disk space for
+             *     a second copy, but the outdated copy is lost if this move fails.
              */
             overwrite?: boolean;
             /**
@@ -4046,9 +4095,9 @@ export interface components {
             with?: string | null;
         };
         /**
-         * @description The ownership of a name, in the status of a project. A name is a host name, a URL path, a
-         *     volume, a network, or a shared job. Only one project can own a name. Another project can use the
-         *     name only if the owner shares the name with that project.
+         * @description A name and the project that owns the name, in the status of a project. The name can be a host
+         *     name, a URL path, or the name of a volume, a network or a shared job. Only one project can own a
+         *     name. Other projects can use the name only if the owner shares the name.
          */
         NameRow: {
             /** @description The kind of the name. */
@@ -4061,9 +4110,9 @@ export interface components {
              */
             owner: string;
             /**
-             * @description The other projects that may use the name, or `*` for all projects. The list is filled only
-             *     in the status of the project that owns the name. In the status of any other project, the
-             *     list is empty.
+             * @description The other projects that may use the name, or `*` for all projects. Only the owning project's
+             *     status shows these projects. If you request the status of another project, the list is
+             *     empty.
              */
             shared_with: string[];
         };
@@ -4103,9 +4152,9 @@ export interface components {
          */
         NetworkRow: {
             /**
-             * @description The jobs that are not on this network, but may connect to the network's allocations. Each
-             *     job is written as `PROJECT/JOB`. A job on the network grants such access with the key
-             *     `allow` in its job file.
+             * @description The outside jobs that may connect to the members of this network, each as `PROJECT/JOB`. An
+             *     outside job gets this access when a job on the network lists the outside job under the job
+             *     file key `allow`.
              */
             allow: string[];
             /** @description The allocations on the network, ordered by their IP addresses. */
@@ -4115,8 +4164,8 @@ export interface components {
             /** @description The owning project. */
             project: string;
             /**
-             * @description The network's service addresses: stable IP addresses that each lead to the ready replicas of
-             *     a job, or to one particular replica.
+             * @description The network's service addresses. A service address is a stable IP address. Traffic to such
+             *     an address goes either to the ready replicas of a job, or to one particular replica.
              */
             services?: components["schemas"]["NetworkServiceRow"][];
             /** @description Warnings about what needs attention. */
@@ -4178,8 +4227,8 @@ export interface components {
             key: string | null;
             /**
              * @description The message's subject. A subject is the address to which a message is published, as in NATS,
-             *     for example `orders.new`. It must be one of the subjects that the topic is set to store
-             *     [default: the topic's first subject].
+             *     for example `orders.new`. Each topic has a list of the subjects that it accepts, and the
+             *     message's subject must match that list [default: the first subject in the list].
              * @default null
              */
             subject: string | null;
@@ -4218,8 +4267,8 @@ export interface components {
             /** @description Whether new work may be placed on the node. */
             eligible: boolean;
             /**
-             * @description The ID that identifies the agent's data directory on this node, as 16 hexadecimal digits.
-             *     The ID is stored in that directory.
+             * @description The node's ID, as 16 hexadecimal digits. The node's agent stores the ID in the agent's data
+             *     directory.
              */
             id: string;
             last_heard?: components["schemas"]["Time"] | null;
@@ -4265,17 +4314,17 @@ export interface components {
         /** @description The response with the details of one node. A node is a host that runs an agent. */
         NodeStatus: components["schemas"]["NodeRow"] & {
             /**
-             * @description The names of the features that the node's agent supports. Absent if the agent runs orch 0.4
-             *     or older. Also absent until the cluster uses storage format 5. The cluster has that format
-             *     once all servers run orch 0.5 or later.
+             * @description The names of the features that the node's agent supports. Present only if the agent and all
+             *     servers run orch 0.5 or later. The servers must also have upgraded the format of the
+             *     cluster's stored state to format 5, which came with orch 0.5.
              */
             capabilities?: string[] | null;
             drain?: components["schemas"]["DrainRow"] | null;
             /**
-             * @description Warnings about what would happen in a drain, which moves this node's replicas to other
-             *     nodes. Some warnings name anonymous (unnamed) volumes. Such volumes stay behind unless the
-             *     drain request sets `move_volumes`. Other warnings name services that may get a different
-             *     image on another node.
+             * @description Warnings about what would happen if this node were drained. A drain moves the node's
+             *     replicas to other nodes. One kind of warning names anonymous (unnamed) volumes that would
+             *     stay on this node, unless the drain request sets `move_volumes`. Another kind names services
+             *     that might run a different image after moving.
              */
             drain_warnings?: string[];
             /** @description The node's allocations that have not ended. */
@@ -4365,9 +4414,9 @@ export interface components {
             text: string;
         };
         /**
-         * @description The error that a node's agent returned when it was asked to remove a volume, or to accept
-         *     uploaded files for a volume. If an API request waits for that work, the field `code` of the
-         *     error response has the same value.
+         * @description A machine-readable code for an error from a node's agent. The agent failed to remove a
+         *     volume, or to accept uploaded files for a volume. If an API request was waiting for the
+         *     removal or upload, that request fails with the same code.
          * @enum {string}
          */
         OperationErrorCode: "not_found" | "agent_refused" | "agent_failed";
@@ -4457,15 +4506,16 @@ export interface components {
          */
         Overview: {
             /**
-             * @description The firing alerts, at most 50. Sort the entries by key to get the most urgent alert first.
-             *     Empty if the caller lacks the permission read:alert.
+             * @description The firing alerts, at most 50. The keys of this map give the order of urgency: when the keys
+             *     are sorted, the most urgent alert comes first. Empty if the caller lacks the permission
+             *     read:alert.
              */
             alerts: {
                 [key: string]: components["schemas"]["AlertRow"];
             };
             /**
-             * @description The problems that need attention. Sort the entries by key to get the most urgent problem
-             *     first.
+             * @description The problems that need attention. The keys of this map give the order of urgency: when the
+             *     keys are sorted, the most urgent problem comes first.
              */
             attention: {
                 [key: string]: components["schemas"]["Attention"];
@@ -4477,8 +4527,7 @@ export interface components {
             };
             /**
              * Format: int32
-             * @description The number of imports in progress. An import copies the data of a ZooKeeper ensemble into
-             *     orch.
+             * @description The number of imports in progress. An import copies data from ZooKeeper into orch.
              */
             imports: number;
             /**
@@ -4492,7 +4541,10 @@ export interface components {
             jobs: {
                 [key: string]: number;
             };
-            /** @description Whether the server is in contact with a leader; without one, nothing can be changed. */
+            /**
+             * @description Whether the answering server is in contact with the cluster's leader. Without a leader, the
+             *     cluster accepts no changes.
+             */
             led: boolean;
             /** @description Number of nodes in each state. Empty without the permission read:node. */
             nodes: {
@@ -4550,14 +4602,14 @@ export interface components {
                  */
                 silence?: number | null;
                 /**
-                 * @description The alert's state. `resolved` occurs only in the result of testing a rule file against past
-                 *     metrics.
+                 * @description The alert's state. A current alert is `pending` or `firing`. The state `resolved` appears
+                 *     only when you test a rule file against past metrics.
                  */
                 state: components["schemas"]["AlertState"];
                 /**
-                 * @description A short text about the alert. It is taken from the annotation `summary`, `description` or
-                 *     `message`, in this order of preference. Without these annotations, it lists the alert's
-                 *     labels.
+                 * @description A short text about the alert. The text is the value of the alert's annotation `summary`, or
+                 *     else `description`, or else `message`. If the alert has none of these annotations, the text
+                 *     lists the alert's labels.
                  */
                 summary: string;
                 /**
@@ -4591,7 +4643,10 @@ export interface components {
                 for: string;
                 /** @description The name of the rule's group in its Prometheus rule file. Empty for a built-in rule. */
                 group: string;
-                /** @description The rule's health: `ok`, `err`, or `unknown` before its first evaluation. */
+                /**
+                 * @description Whether the rule can be evaluated. `ok`: the evaluation works. `err`: the evaluation fails.
+                 *     `unknown`: the rule has not been evaluated yet.
+                 */
                 health: string;
                 /** @description The labels that the rule sets. */
                 labels: {
@@ -4676,16 +4731,17 @@ export interface components {
                 /** @description The node; absent if the replica is not placed. */
                 node?: string | null;
                 /**
-                 * @description The addresses of those ports that are not reached at the node's address. Each key is a
-                 *     port's name, and its value is the address at which that port is reached.
+                 * @description The address of each port that has an address other than the node's. Each key is a port's
+                 *     name in the job file. The value is the address at which clients reach that port.
                  */
                 port_addresses?: {
                     [key: string]: string;
                 };
                 /**
-                 * @description The port numbers at which the allocation is reached, by the port's name in the job file.
-                 *     Usually these are ports of the node. If the allocation is attached only to cluster networks
-                 *     (overlay networks across nodes), the numbers are those of the ports inside the container.
+                 * @description The ports at which clients reach the allocation. Each key is a port's name in the job file,
+                 *     and the value is the port number. Usually this is a port on the node. It is the port inside
+                 *     the container if the allocation uses only cluster networks. A cluster network is an overlay
+                 *     network that spans nodes.
                  */
                 ports: {
                     [key: string]: number;
@@ -4701,9 +4757,10 @@ export interface components {
                 reason_code?: string | null;
                 /**
                  * Format: int32
-                 * @description How often the replica was restarted or rescheduled while it ran this version of the job. The
-                 *     count includes the replica's earlier allocations. Absent if the count equals this
-                 *     allocation's own number of restarts, or if this allocation has ended.
+                 * @description The replica's total number of restarts, counted over this allocation and the replica's
+                 *     earlier allocations that ran the same version of the job. Rescheduling the replica also
+                 *     counts as a restart. Absent if all of these restarts happened in this allocation. Also
+                 *     absent if this allocation has ended.
                  */
                 replica_restarts?: number | null;
                 /**
@@ -4773,21 +4830,22 @@ export interface components {
             /** @description The rows, in the list's order. */
             items: {
                 /**
-                 * @description The backup's author. A caller becomes the author by giving the repository's password in a
-                 *     request that creates or replaces the backup. Not set if the author is unknown.
+                 * @description The user or token on whose behalf the backup runs. This is the last caller who supplied the
+                 *     repository's password when creating or replacing the backup. Not set if that caller is
+                 *     unknown.
                  */
                 author?: string | null;
                 /**
-                 * @description Warnings about the removal of old snapshots. For example, another cluster may write to the
-                 *     same repository. Or old snapshots may be kept until an operator confirms their removal. The
-                 *     backup's general list `warnings` includes these warnings too.
+                 * @description Warnings about the removal of old snapshots. For example, a warning can say that old
+                 *     snapshots are kept until an operator confirms their removal. Another warning says that a
+                 *     second cluster writes to the same repository. The field `warnings` repeats these warnings.
                  */
                 expiry_warnings?: string[];
                 last_success_at?: components["schemas"]["Time"] | null;
                 /**
-                 * @description The volumes that seem to have lost data. In each of these volumes, a run of the backup has
-                 *     found much less data than earlier snapshots have. The backup's list `warnings` also reports
-                 *     each such volume in words.
+                 * @description The volumes that seem to have lost data. A volume is listed if a run of the backup found the
+                 *     volume much smaller than in earlier snapshots. The field `warnings` also has a message about
+                 *     each such volume.
                  */
                 losses?: components["schemas"]["BackupLossRow"][];
                 /** @description The backup's current problem; may be empty. */
@@ -4838,9 +4896,9 @@ export interface components {
                 /** @description The reason why the certificate authority has not issued the certificate. */
                 problem?: string | null;
                 /**
-                 * @description The state of the certificate. While orch is obtaining or renewing the certificate, the value
-                 *     is instead the state of orch's request to the certificate authority. The value is `skipped`
-                 *     if orch requests no certificate for the host name.
+                 * @description The state of the certificate, such as `valid` or `expired`. The values `waiting` and
+                 *     `failed` refer to orch's request to a certificate authority for a new or renewed
+                 *     certificate. `skipped` means that orch requests no certificate for the host name.
                  */
                 state?: components["schemas"]["CertificateState"];
                 valid_until?: components["schemas"]["Time"] | null;
@@ -4871,8 +4929,9 @@ export interface components {
             /** @description The rows, in the list's order. */
             items: {
                 /**
-                 * @description The reason why the deployment failed. Present only if the job was reverted to an earlier
-                 *     version after the failure. The text does not mention the revert.
+                 * @description The reason why the deployment failed. Present only if the job was then reverted to an
+                 *     earlier version. The field `reason` describes both the failure and the revert, while this
+                 *     field describes only the failure.
                  */
                 cause?: string | null;
                 /** @description The time of the last change of the deployment's status. */
@@ -4894,10 +4953,10 @@ export interface components {
                 /** @description The job's name in its project. */
                 job: string;
                 /**
-                 * @description Whether the deployment is waiting to be promoted. Promotion lets the deployment replace the
-                 *     remaining old replicas. A canary deployment waits for promotion once all canaries are ready.
-                 *     Canaries are the first replicas of the new version. A blue-green deployment waits for
-                 *     promotion once all replicas of the new version are ready.
+                 * @description Whether the deployment is waiting to be promoted. Promotion is the approval to replace the
+                 *     remaining old replicas. A canary deployment waits for this approval once its first few new
+                 *     replicas (the canaries) are ready. A blue-green deployment waits once all of its new
+                 *     replicas are ready.
                  */
                 needs_promotion: boolean;
                 progress?: components["schemas"]["DeploymentProgress"] | null;
@@ -4950,8 +5009,9 @@ export interface components {
                  */
                 keeps: string;
                 /**
-                 * @description The permission that would be needed to submit a new job with the same setting. Empty if the
-                 *     exception lets the job use something that another project owns, such as a host name.
+                 * @description The permission that a user would need to submit a new job with the same setting. Empty if
+                 *     the exception is not about a permission, but about using something that another project
+                 *     owns, such as a host name.
                  */
                 permission: string;
                 /** @description The job's project. */
@@ -4996,9 +5056,9 @@ export interface components {
                 /** @description The image's platform, for example `linux/amd64`. Empty if the image has expired. */
                 platform: string;
                 /**
-                 * @description What is wrong with the image, and the remedy. The text is a sentence without its subject,
-                 *     which is the image's name. For example, the text may begin with
-                 *     `has expired or was removed`.
+                 * @description What is wrong with the image, and how to fix the problem. An example is a text that begins
+                 *     with `has expired or was removed`. To get a full sentence, put the image's name before the
+                 *     text.
                  */
                 problem?: string | null;
                 /** @description The owning project. */
@@ -5026,7 +5086,7 @@ export interface components {
                 node?: string | null;
                 /**
                  * Format: int32
-                 * @description The share that is done, from 0 to 100; absent if it is not known.
+                 * @description The percentage of the work that is done, from 0 to 100; absent if it is not known.
                  */
                 percent?: number | null;
                 /**
@@ -5053,8 +5113,8 @@ export interface components {
                 /** @description The caller that last saved the issuer's settings. */
                 changed_by: string;
                 /**
-                 * @description The issuer's name, which role bindings use as ISSUER in `user:ISSUER/NAME` and
-                 *     `group:ISSUER/NAME`.
+                 * @description The issuer's name. When you grant a role to one of the issuer's users or groups, this name
+                 *     is the ISSUER in `user:ISSUER/NAME` or `group:ISSUER/NAME`.
                  */
                 name: string;
                 /** @description The issuer's settings. */
@@ -5074,13 +5134,14 @@ export interface components {
                 /**
                  * Format: int32
                  * @description The number of replicas that the job should have. For a system job, this is the number of
-                 *     suitable nodes. For a workflow, this is the number of runs that have not ended. For a Mesos
-                 *     framework, this is the number of tasks that have not ended.
+                 *     suitable nodes. For a workflow, this is the number of unfinished runs. For a job that holds
+                 *     the tasks of an external Mesos scheduler (a framework), this is the number of unfinished
+                 *     tasks.
                  */
                 desired: number;
                 /**
                  * Format: int32
-                 * @description Replicas of a service that have exited with code 0, and are not restarted.
+                 * @description The number of the service's replicas that have exited with code 0 and will not be restarted.
                  */
                 exited?: number;
                 /**
@@ -5102,8 +5163,8 @@ export interface components {
                 /** @description The job's name in its project. */
                 job: string;
                 /**
-                 * @description One line that says why some replicas are not ready. If there is no such reason, the line
-                 *     summarizes the job's recent failures. May be empty.
+                 * @description A one-line explanation of why some replicas are not ready. If there is nothing to explain,
+                 *     the line summarizes the job's recent failures instead. May be empty.
                  */
                 message: string;
                 /**
@@ -5138,8 +5199,8 @@ export interface components {
                  *       failed), `exited` (all have exited with code 0, and are not restarted), `stopping`,
                  *       `stopped`.
                  *     - Batch jobs: `pending`, `starting`, `running`, `complete`, `failed`, `stopping`, `stopped`.
-                 *     - Workflows: `running` while a run has not ended, then `failed` or `waiting` by how the last
-                 *       one has ended; `stopped`.
+                 *     - Workflows: `running` while a run has not ended, `failed` if the last run has failed,
+                 *       otherwise `waiting` (for the next run), or `stopped` after a request to stop the job.
                  *     - Frameworks: `running` while connected, `degraded` while disconnected, `stopping`,
                  *       `stopped`.
                  */
@@ -5176,7 +5237,10 @@ export interface components {
                  *     has changed), `secret changed`, `image changed`, `dependency changed`, `resized`.
                  */
                 change: string;
-                /** @description The changes since the previous version; empty for the oldest version kept. */
+                /**
+                 * @description The changes since the previous version; empty for the oldest version that the cluster still
+                 *     stores.
+                 */
                 changes: components["schemas"]["FieldChange"][];
                 commit?: components["schemas"]["CommitRow"] | null;
                 /** @description Whether this is the current version. */
@@ -5184,13 +5248,15 @@ export interface components {
                 deployment?: components["schemas"]["VersionDeployment"] | null;
                 /** @description The images that the version's image names resolved to. */
                 images?: components["schemas"]["PinnedImage"][];
-                /** @description Whether a rollback would return to this version if the request named no version. */
+                /**
+                 * @description Whether this version is the default target of a rollback. The default applies when a
+                 *     rollback request names no version.
+                 */
                 is_rollback_target?: boolean;
                 /**
-                 * @description Warnings against rolling back to this version. A warning says that the version was part of a
-                 *     release that was undone, or that the version's migration may not have run. A release is a
-                 *     submission of several jobs together. A migration is a batch job that must succeed before
-                 *     this job starts.
+                 * @description Warnings about the risks of rolling back to this version. There are two kinds of warning.
+                 *     One says that the version belongs to a release that was undone. The other says that the
+                 *     version depends on a batch job, such as a database migration, which may not have succeeded.
                  */
                 rollback_warnings?: string[];
                 /**
@@ -5206,8 +5272,8 @@ export interface components {
                  */
                 version: number;
                 /**
-                 * @description Whether all replicas of this version were ready at some time. If so, a rollback may choose
-                 *     this version.
+                 * @description Whether this version has ever had all replicas ready. If so, a rollback may choose this
+                 *     version.
                  */
                 was_healthy?: boolean;
             }[];
@@ -5274,9 +5340,9 @@ export interface components {
             /** @description The rows, in the list's order. */
             items: {
                 /**
-                 * @description The jobs that are not on this network, but may connect to the network's allocations. Each
-                 *     job is written as `PROJECT/JOB`. A job on the network grants such access with the key
-                 *     `allow` in its job file.
+                 * @description The outside jobs that may connect to the members of this network, each as `PROJECT/JOB`. An
+                 *     outside job gets this access when a job on the network lists the outside job under the job
+                 *     file key `allow`.
                  */
                 allow: string[];
                 /** @description The allocations on the network, ordered by their IP addresses. */
@@ -5286,8 +5352,8 @@ export interface components {
                 /** @description The owning project. */
                 project: string;
                 /**
-                 * @description The network's service addresses: stable IP addresses that each lead to the ready replicas of
-                 *     a job, or to one particular replica.
+                 * @description The network's service addresses. A service address is a stable IP address. Traffic to such
+                 *     an address goes either to the ready replicas of a job, or to one particular replica.
                  */
                 services?: components["schemas"]["NetworkServiceRow"][];
                 /** @description Warnings about what needs attention. */
@@ -5321,8 +5387,8 @@ export interface components {
                 /** @description Whether new work may be placed on the node. */
                 eligible: boolean;
                 /**
-                 * @description The ID that identifies the agent's data directory on this node, as 16 hexadecimal digits.
-                 *     The ID is stored in that directory.
+                 * @description The node's ID, as 16 hexadecimal digits. The node's agent stores the ID in the agent's data
+                 *     directory.
                  */
                 id: string;
                 last_heard?: components["schemas"]["Time"] | null;
@@ -5424,9 +5490,9 @@ export interface components {
                  */
                 round_trip_micros?: number | null;
                 /**
-                 * @description The node to which the test traffic was sent. If the test has found a fault on the sending
-                 *     node itself, the value is instead the name of the sending node. Null if the test could not
-                 *     run.
+                 * @description The node to which the test traffic was sent. Null if the test could not run. A fault of the
+                 *     sending node itself is reported as a separate result, in which this field names the sending
+                 *     node.
                  */
                 to?: string | null;
             }[];
@@ -5462,8 +5528,8 @@ export interface components {
             /** @description The rows, in the list's order. */
             items: {
                 /**
-                 * @description How long orch waits for a requested node to join the cluster, for a node to stop, or for a
-                 *     lost node to reconnect.
+                 * @description The time limit for a requested node to join the cluster. The same limit applies when orch
+                 *     waits for a node to stop, and when orch waits for a lost node to reconnect.
                  */
                 boot_timeout: string;
                 /** @description The nodes that the provider is asked to start. */
@@ -5490,7 +5556,7 @@ export interface components {
                 min: number;
                 /** @description The pool's name. */
                 name: string;
-                /** @description The nodes that have joined, without those that are stopping. */
+                /** @description The pool's nodes that have joined the cluster. Nodes that are being stopped are not listed. */
                 nodes: string[];
                 /** @description How long a node must be unneeded before orch drains it to shrink the pool. */
                 shrink_after: string;
@@ -5571,9 +5637,11 @@ export interface components {
                  */
                 nodes: string[];
                 /**
-                 * @description Whether the project has its own namespace for app and job IDs in orch's Marathon-compatible
-                 *     and Chronos-compatible APIs. If so, the project's tokens see only the IDs in that namespace.
-                 *     Otherwise the project shares one namespace with other projects.
+                 * @description Whether the project has a separate namespace for IDs in orch's Marathon-compatible and
+                 *     Chronos-compatible APIs. These APIs identify apps and jobs by IDs such as `/shop/web`. If
+                 *     true, the project can use the same IDs as other projects, and a client with one of the
+                 *     project's tokens sees only the project's IDs. If false, the project shares one namespace
+                 *     with other projects.
                  */
                 own_ids?: boolean;
                 /**
@@ -5586,10 +5654,10 @@ export interface components {
                 };
                 /**
                  * Format: double
-                 * @description The project's dominant share of the cluster. For each resource, orch calculates which
-                 *     fraction of the cluster's total the project reserves. The share is the largest of these
-                 *     fractions, divided by the project's `weight`. Among replicas of equal priority, orch first
-                 *     places the replicas of the project with the lowest share.
+                 * @description How much of the cluster the project reserves, adjusted for the project's weight. For each
+                 *     resource, orch divides the amount that the project reserves by the cluster's total. The
+                 *     largest result, divided by the setting `weight`, is the share. When replicas of equal
+                 *     priority wait for a node, the project with the lowest share goes first.
                  */
                 share: number;
                 /** @description The project's state. */
@@ -5603,9 +5671,9 @@ export interface components {
                 waiting: number;
                 /**
                  * Format: int32
-                 * @description The project's weight when projects compete for capacity. The weight applies to capacity
-                 *     beyond the amounts that are guaranteed to each project. A higher weight gives the project a
-                 *     larger share.
+                 * @description The project's weight when projects compete for capacity. Each project first gets the
+                 *     resources that its quota guarantees. When the remaining capacity is shared out, a project
+                 *     with a higher weight gets more.
                  */
                 weight: number;
             }[];
@@ -5637,8 +5705,8 @@ export interface components {
                 delivered_at?: components["schemas"]["Time"] | null;
                 /**
                  * Format: int64
-                 * @description The number of notifications that orch discarded because the receiver's queue was full. These
-                 *     notifications would have reported that an alert is resolved.
+                 * @description The number of notifications that orch discarded because too many notifications were waiting
+                 *     for delivery to this receiver. orch discards only notifications about resolved alerts.
                  */
                 dropped: number;
                 /** @description The reason why the receiver is failing. */
@@ -5674,9 +5742,9 @@ export interface components {
                 project?: string | null;
                 /**
                  * Format: int64
-                 * @description The number of alerts that have fired or were resolved, but have not been reported to the
-                 *     receiver yet. The number includes alerts whose notifications are muted, for example by a
-                 *     silence.
+                 * @description The number of alerts for which a notification still has to be sent to the receiver. The
+                 *     notification can say that the alert is firing, or that the alert is resolved. The number
+                 *     includes muted alerts, for example alerts that a user has silenced.
                  */
                 queued: number;
                 /** @description The time after which a notification is repeated. */
@@ -5686,8 +5754,8 @@ export interface components {
                 /** @description The receiver's type. */
                 type: components["schemas"]["ReceiverType"];
                 /**
-                 * @description Warnings about likely mistakes in the conditions that select alerts by label. A condition
-                 *     with such a mistake does not select the intended alerts.
+                 * @description Warnings about likely mistakes in the receiver's conditions on alert labels. Because of such
+                 *     a mistake, the receiver may not get the intended alerts.
                  */
                 warnings?: string[];
             }[];
@@ -5715,7 +5783,8 @@ export interface components {
                 hidden: number;
                 /**
                  * @description The jobs whose progress the release tracks. The list has every job that the release changed.
-                 *     The list also has each unchanged job that was not up yet when the release was submitted.
+                 *     A job that was submitted without a change is listed only if that job was not yet running
+                 *     successfully at the time.
                  */
                 jobs: components["schemas"]["ReleaseJobRow"][];
                 /** @description The reason why the release is in its current state, in one line. It may be empty. */
@@ -5730,16 +5799,16 @@ export interface components {
                 /** @description The jobs that the release was asked to stop. */
                 removals: components["schemas"]["RemovalRow"][];
                 /**
-                 * @description The release's state. A release in progress is `deploying`, or `blocked` while a job has
-                 *     failed or waits for an operator. An ended release is `succeeded`, `failed` or `superseded`.
-                 *     `superseded` means that one of the jobs got another definition before the release ended.
+                 * @description The release's state. A release in progress is `deploying` or `blocked`. `blocked` means that
+                 *     one of the release's jobs has failed or waits for an operator. An ended release is
+                 *     `succeeded`, `failed` or `superseded`. `superseded` means that one of the jobs was changed
+                 *     again before the release ended.
                  */
                 state: components["schemas"]["ReleaseState"];
                 /**
-                 * @description The reason why an undo did not take place. If this release has failed and was submitted with
-                 *     automatic undo (`atomic`), the text says why the cluster did not undo the release. If this
-                 *     release is itself an undo, the text says why a job could not return to its earlier
-                 *     definition.
+                 * @description The reason why the cluster could not undo something. There are two cases. In the first, this
+                 *     release has failed, and its automatic undo (the option `atomic`) was refused. In the second,
+                 *     this release is itself an undo, and one job could not return to its earlier definition.
                  */
                 undo_refusal?: string | null;
                 undo_state?: components["schemas"]["ReleaseState"] | null;
@@ -5749,8 +5818,8 @@ export interface components {
                  */
                 undoes?: number | null;
                 /**
-                 * @description Whether the cluster is about to undo this release, because one of its jobs has failed and
-                 *     the release was submitted with automatic undo (`atomic`).
+                 * @description Whether the cluster is about to undo this release automatically. That happens when a job of
+                 *     the release fails, if the release was submitted with the option `atomic`.
                  */
                 undoing: boolean;
                 /**
@@ -5782,8 +5851,8 @@ export interface components {
                 /** @description Whether the value is JSON. */
                 json: boolean;
                 /**
-                 * @description Whether the variable is locked. Projects inherit the cluster's variables, and jobs inherit
-                 *     their project's variables. They can't override a locked variable.
+                 * @description Whether the variable is locked, which prevents overriding. Normally, a project can override
+                 *     a variable of the cluster, and a job can override a variable that it inherits.
                  */
                 locked: boolean;
                 /**
@@ -5791,7 +5860,7 @@ export interface components {
                  * @description The revision's number, from 1.
                  */
                 revision: number;
-                /** @description The value as text; absent if the variable was deleted. */
+                /** @description The value as text; absent if this revision records the deletion of the variable. */
                 value?: string | null;
             }[];
             /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
@@ -5822,8 +5891,9 @@ export interface components {
             /** @description The rows, in the list's order. */
             items: {
                 /**
-                 * @description The names of the groups of proxies that serve the route. A proxy joins a group by being
-                 *     started with the flag `--proxy-group`. A proxy without that flag serves all routes.
+                 * @description The proxy groups to which the route is assigned. A proxy in a group serves only that group's
+                 *     routes. The proxy's flag `--proxy-group` sets the group. A proxy without that flag serves
+                 *     all routes.
                  */
                 groups: string[];
                 /** @description The job. */
@@ -5834,15 +5904,15 @@ export interface components {
                  */
                 mode: string;
                 /**
-                 * @description Where clients reach the route on the proxies. Each entry is a host name with a path, or a
-                 *     port of the proxies, written like `port 10000`.
+                 * @description The addresses at which the proxies accept the route's traffic. An entry is either a host
+                 *     name followed by a path, or a port number in the form `port 10000`.
                  */
                 places: string[];
                 /** @description The port's name. */
                 port: string;
                 /**
-                 * @description The reasons why the route is not served everywhere, for example a port that a proxy can't
-                 *     open.
+                 * @description The problems that keep proxies from serving the route. For example, a proxy can't open the
+                 *     route's port.
                  */
                 problems: string[];
                 /** @description The job's project. */
@@ -5859,7 +5929,7 @@ export interface components {
                 rules: string[];
                 /**
                  * @description The route's URLs. Each key is a host name of the route, followed by the path. The value is
-                 *     the full URL for that host name and path. A URL is listed only while a proxy serves the URL.
+                 *     the full URL for that host name and path. A URL that no proxy currently serves is left out.
                  */
                 urls?: {
                     [key: string]: string;
@@ -5888,8 +5958,8 @@ export interface components {
                 /** @description The owning project. */
                 project: string;
                 /**
-                 * @description A stable, machine-readable code for the reason for the current state, if that reason has a
-                 *     code.
+                 * @description A stable, machine-readable code that says why the current state was reached. Absent if the
+                 *     reason has no code.
                  */
                 reason_code?: string | null;
                 /**
@@ -5911,9 +5981,9 @@ export interface components {
                  */
                 steps_ended: number;
                 /**
-                 * @description The explanation of the current state, without a suggested command. The full explanation is
-                 *     in the field `message`, and may end with a command that the user can enter to continue the
-                 *     run. This field is present only if `message` ends with such a command.
+                 * @description A shorter form of the field `message`, which explains the current state. `message` may end
+                 *     by suggesting a command that continues the run. This field has the same text without that
+                 *     suggestion. Absent if `message` suggests no command.
                  */
                 summary?: string | null;
                 /**
@@ -5930,7 +6000,7 @@ export interface components {
                 trigger: string;
                 /**
                  * Format: int64
-                 * @description The version of the workflow.
+                 * @description The version of the workflow that this run executes.
                  */
                 version: number;
             }[];
@@ -6002,17 +6072,20 @@ export interface components {
                  * Format: int64
                  * @description The milliseconds by which the server's clock is ahead of cluster time; negative if the
                  *     server's clock is behind. Cluster time is the common clock that the leader keeps. Absent if
-                 *     the server is unreachable, or runs an older release of orch.
+                 *     the server is unreachable, or if its version of orch is too old to report the difference.
                  */
                 clock_ahead_ms?: number | null;
                 fault?: components["schemas"]["ServerFault"] | null;
-                /** @description Why the server is failing although it runs, in words; absent if no fault is known. */
+                /**
+                 * @description A description of the fault that keeps the running server from working properly. Absent if no
+                 *     fault is known.
+                 */
                 fault_message?: string | null;
                 /**
                  * Format: int32
-                 * @description The newest version of the cluster's storage format that the server supports; absent if the
-                 *     server is unreachable. Release 0.5 supports format 5. The cluster uses the newest format
-                 *     that all servers support.
+                 * @description The newest storage format that this server supports. The format in which servers store the
+                 *     cluster's state has a version number, such as 5 for orch 0.5. The cluster uses the newest
+                 *     format that all servers support. Absent if the server is unreachable.
                  */
                 format?: number | null;
                 /** @description The ID of the server's data directory, as 16 hexadecimal digits. */
@@ -6087,8 +6160,8 @@ export interface components {
                 /** @description The time when the silence expires. */
                 until: components["schemas"]["Time"];
                 /**
-                 * @description Warnings about likely mistakes in the conditions that select alerts by label. A condition
-                 *     with such a mistake does not select the intended alerts.
+                 * @description Warnings about likely mistakes in the silence's conditions on alert labels. Because of such
+                 *     a mistake, the silence may not mute the intended alerts.
                  */
                 warnings?: string[];
             }[];
@@ -6110,9 +6183,10 @@ export interface components {
                  */
                 health: string;
                 /**
-                 * @description Whether the cluster matches the commit that the source should deploy. If so, the commit is
-                 *     applied, and its batch jobs and workflow runs have succeeded. Also, nothing was changed by
-                 *     hand or reverted, and no removal waits for a confirmation.
+                 * @description Whether the cluster fully matches the commit that the source should deploy. This requires
+                 *     that the commit is applied, and that the commit's batch jobs and workflow runs have
+                 *     succeeded. The value is false if an object was changed by hand, or a deployment was rolled
+                 *     back. The value is also false while the removal of objects waits for a confirmation.
                  */
                 in_sync: boolean;
                 /**
@@ -6135,7 +6209,7 @@ export interface components {
                 project: string;
                 /** @description The branch or tag. */
                 ref: string;
-                /** @description Whether a requested sync or rollback has yet to end. */
+                /** @description Whether a caller has requested a sync or a rollback that is not finished yet. */
                 requested: boolean;
                 /** @description The source's state. */
                 state: components["schemas"]["SourceRowState"];
@@ -6166,8 +6240,8 @@ export interface components {
                  */
                 author?: string | null;
                 /**
-                 * @description The access that the author has lost since writing the setting, in words; null if there is no
-                 *     such loss.
+                 * @description A text that says which access rights the author has lost since writing the setting. Null if
+                 *     the author has lost none.
                  */
                 loss?: string | null;
                 /** @description The order's kind and name, in words. */
@@ -6192,8 +6266,8 @@ export interface components {
                 /** @description The permissions that the token has in addition to those of its role, for example `exec:job`. */
                 allow?: string[];
                 /**
-                 * @description The roles that the token gets from role bindings, in addition to its own role. A binding
-                 *     gives a role to a user, group, token or job.
+                 * @description The additional roles that the token gets from role bindings. A role binding is a separate
+                 *     object that gives a role to a user, group, token or job.
                  */
                 bindings?: components["schemas"]["TokenBinding"][];
                 /** @description The time when the token was created. */
@@ -6204,8 +6278,9 @@ export interface components {
                 expired: boolean;
                 expires_at?: components["schemas"]["Time"] | null;
                 /**
-                 * @description The token's roles in projects. Each key is a project whose list of members has this token's
-                 *     name. The value is the token's role in that project.
+                 * @description The token's roles in projects. A project can list tokens by name as its members, and gives
+                 *     each member a role. Each key is a project that lists this token. The value is the token's
+                 *     role in that project.
                  */
                 member_of?: {
                     [key: string]: string;
@@ -6242,8 +6317,8 @@ export interface components {
                 bytes: number;
                 /**
                  * Format: int64
-                 * @description The number of messages that expired or were dropped before a subscription had acknowledged
-                 *     them.
+                 * @description The number of messages that the topic removed although a subscription had not acknowledged
+                 *     them yet. This happens, for example, when a message expires.
                  */
                 dropped: number;
                 /**
@@ -6253,7 +6328,7 @@ export interface components {
                 grants: {
                     [key: string]: string[];
                 };
-                /** @description The age at which messages expire; none: never. */
+                /** @description The age at which messages expire; null if messages never expire. */
                 keep?: string | null;
                 /**
                  * @description A description of the last refused attempt to publish a message: its time, publisher and
@@ -6279,7 +6354,8 @@ export interface components {
                 project: string;
                 /**
                  * Format: int64
-                 * @description The number of attempts to publish a message that were refused, or whose outcome is unknown.
+                 * @description The number of failed attempts to publish a message. An attempt counts as failed if it was
+                 *     refused, or if it is not known whether the message was stored.
                  */
                 refused?: number;
                 /**
@@ -6296,8 +6372,8 @@ export interface components {
                 size: number;
                 /**
                  * Format: int64
-                 * @description The number of messages that were not stored because they matched no subscription; only for a
-                 *     topic that is set to discard such messages (the retention policy `interest`).
+                 * @description The number of published messages that the topic discarded because they matched no
+                 *     subscription. A topic discards such messages only if its setting `retention` is `interest`.
                  */
                 skipped?: number;
                 /**
@@ -6322,16 +6398,17 @@ export interface components {
                 /** @description Whether the variable's value is JSON. */
                 json?: boolean;
                 /**
-                 * @description Whether the variable is locked. Projects inherit the cluster's variables, and jobs inherit
-                 *     their project's variables. They can't override a locked variable.
+                 * @description Whether the variable is locked, which prevents overriding. Normally, a project can override
+                 *     a variable of the cluster, and a job can override a variable that it inherits.
                  */
                 locked?: boolean;
                 /** @description The time when the variable was last written. */
                 modified_at: components["schemas"]["Time"];
                 /**
                  * Format: int64
-                 * @description The index of the variable's last write. Pass it as `?if_index=` to write only if the
-                 *     variable has not changed since.
+                 * @description The position of the variable's last write in the cluster's Raft log. Pass this number as
+                 *     `?if_index=` in a later write. That write then succeeds only if the variable has not changed
+                 *     in the meantime.
                  */
                 modified_index: number;
                 /** @description The variable's path within its project or job. */
@@ -6365,8 +6442,8 @@ export interface components {
                 cancellable: boolean;
                 /**
                  * Format: int64
-                 * @description The progress of the current pass: the number of bytes that have been compared between the
-                 *     old and the new node.
+                 * @description The progress of the current pass, in bytes. Each pass compares the data on the old node with
+                 *     the data on the new node. This is the amount that the pass has compared so far.
                  */
                 compared: number;
                 /**
@@ -6462,13 +6539,13 @@ export interface components {
                 bytes: number;
                 clients?: components["schemas"]["ZkClients"] | null;
                 /**
-                 * @description The copy can be verified by comparing it with a second, fresh copy of the source. This is
-                 *     the zxid at which such a comparison was requested; null once the comparison is done.
+                 * @description The zxid at which a verification of the copy was requested; null once the verification is
+                 *     done. The verification copies the source a second time, and compares the two copies.
                  */
                 compare_since?: string | null;
                 /**
-                 * @description The zxid at which the copy was last verified by comparing it with a second, fresh copy of
-                 *     the source.
+                 * @description The zxid at which the copy last passed a verification. The verification copies the source a
+                 *     second time, and compares the two copies.
                  */
                 compared_at?: string | null;
                 cut_over_at?: components["schemas"]["Time"] | null;
@@ -6476,9 +6553,17 @@ export interface components {
                 cut_over_zxid?: string | null;
                 /** @description The digest of the copy. */
                 digest: string;
-                /** @description The digest of the copy as ZooKeeper servers compute it if their character set is ASCII. */
+                /**
+                 * @description The digest that a ZooKeeper server would compute for the copy if that server's character set
+                 *     were ASCII. The same tree can have a different digest in each character set. If the source's
+                 *     servers use ASCII, compare their digest with this value.
+                 */
                 digest_ascii: string;
-                /** @description The digest of the copy as ZooKeeper servers compute it if their character set is ISO 8859-1. */
+                /**
+                 * @description The digest that a ZooKeeper server would compute for the copy if that server's character set
+                 *     were ISO 8859-1. The same tree can have a different digest in each character set. If the
+                 *     source's servers use ISO 8859-1, compare their digest with this value.
+                 */
                 digest_latin1?: string;
                 /**
                  * Format: int64
@@ -6505,8 +6590,9 @@ export interface components {
                  */
                 heard_ms_ago?: number | null;
                 /**
-                 * @description Whether orch still refuses ZooKeeper clients although the import has ended. That is the case
-                 *     after a live migration was aborted.
+                 * @description Whether orch still refuses connections from ZooKeeper clients, although the import has
+                 *     ended. orch refuses clients while a live migration is copying. If the migration is aborted,
+                 *     orch keeps refusing them, because they would not find their data or their sessions in orch.
                  */
                 keeps_closed: boolean;
                 /**
@@ -6521,7 +6607,7 @@ export interface components {
                 lag_transactions?: number | null;
                 /** @description Whether the import is a live migration, which follows the source until the cutover. */
                 live: boolean;
-                /** @description The servers of the source ensemble, from its `/zookeeper/config`. */
+                /** @description The source's ZooKeeper servers, as listed in the source's znode `/zookeeper/config`. */
                 members: components["schemas"]["ZkMember"][];
                 merged?: components["schemas"]["ZkMerged"] | null;
                 /**
@@ -6550,7 +6636,11 @@ export interface components {
                 orphans?: number;
                 /** @description The phase of the import. */
                 phase: components["schemas"]["MigrationPhase"];
-                /** @description Client ports of the source ensemble that were seen open. */
+                /**
+                 * @description The ports on which the source's servers were found to accept ZooKeeper clients. Each entry
+                 *     has the time of the last test that found its port open. orch's command line runs such a test
+                 *     at the start of a live migration, and again before the clients switch to orch.
+                 */
                 ports_seen: components["schemas"]["ZkPortSeen"][];
                 /**
                  * Format: int64
@@ -6585,8 +6675,8 @@ export interface components {
                 transactions: number;
                 /**
                  * Format: int64
-                 * @description The number of znodes whose ACL was already missing in the source. Only ZooKeeper's super
-                 *     user can access such a znode until an ACL is set.
+                 * @description The number of copied znodes that have no known ACL, because the source itself had lost their
+                 *     ACL. Until such a znode gets a new ACL, only ZooKeeper's super user can access the znode.
                  */
                 unknown_acls?: number;
                 /**
@@ -6605,10 +6695,11 @@ export interface components {
             /** @description The rows, in the list's order. */
             items: {
                 /**
-                 * @description The paths of the session's first ten ephemeral znodes; long paths are shortened. If
-                 *     restoring a snapshot of the cluster's state has ended the session (the state `revoked`), the
-                 *     parents of those znodes are listed instead. No ephemeral znode can be created below those
-                 *     parents while the session has that state.
+                 * @description The paths of the session's first ten ephemeral znodes. Long paths are shortened. A session
+                 *     in the state `revoked` is an exception. Such a session was ended when a snapshot of the
+                 *     cluster's state was restored, but the client may still believe that it holds its locks. For
+                 *     a revoked session, the list has the parent paths of the ephemeral znodes. Other clients
+                 *     can't create ephemeral znodes under these parents yet.
                  */
                 ephemeral_paths: string[];
                 /**
@@ -6619,16 +6710,16 @@ export interface components {
                 /** @description The session's ID, for example `0x1f`. */
                 id: string;
                 /**
-                 * @description The session's state. `waiting`: the session was imported from a ZooKeeper ensemble, and its
-                 *     client has not reconnected to orch yet. `revoked`: restoring a snapshot of the cluster's
-                 *     state has ended the session, and its client may not know that yet.
+                 * @description The session's state. `waiting`: the session was imported from ZooKeeper, and its client has
+                 *     not reconnected to orch yet. `revoked`: the session was ended when a snapshot of the
+                 *     cluster's state was restored, and the client may not know that yet.
                  */
                 state: components["schemas"]["ZkSessionState"];
                 /**
                  * Format: int64
-                 * @description The time left for the client to reconnect, in milliseconds. The client gets at least this
-                 *     long. Only for a session that was imported from a ZooKeeper ensemble, and whose client has
-                 *     not reconnected to orch yet. The countdown starts again when the cluster gets a new leader.
+                 * @description The minimum time that the client still has to reconnect, in milliseconds. The actual time
+                 *     can be longer: the countdown starts again when the cluster gets a new leader. Present only
+                 *     if the session was imported from ZooKeeper, and the client has not reconnected to orch yet.
                  */
                 time_left_ms?: number | null;
                 /**
@@ -6649,8 +6740,9 @@ export interface components {
                 /** @description The problem in words. */
                 sentence: string;
                 /**
-                 * @description What the warning is about: `migration NAME`, or `revoked sessions` for sessions that were
-                 *     ended by restoring a snapshot of the cluster's state.
+                 * @description What the warning is about. `migration NAME`: the migration with this name. `revoked
+                 *     sessions`: the client sessions that were ended when a snapshot of the cluster's state was
+                 *     restored.
                  */
                 subject: string;
             }[];
@@ -6673,9 +6765,9 @@ export interface components {
              */
             round_trip_micros?: number | null;
             /**
-             * @description The node to which the test traffic was sent. If the test has found a fault on the sending
-             *     node itself, the value is instead the name of the sending node. Null if the test could not
-             *     run.
+             * @description The node to which the test traffic was sent. Null if the test could not run. A fault of the
+             *     sending node itself is reported as a separate result, in which this field names the sending
+             *     node.
              */
             to?: string | null;
         };
@@ -6688,8 +6780,8 @@ export interface components {
             /** @description A line for display that names the kind of work and the first few paused objects. */
             message: string;
             /**
-             * @description The names of what is paused, for example the names of workflows. Empty if the paused work is
-             *     the ordering of certificates, or the export of the audit log and traces.
+             * @description The names of what is paused, for example the names of workflows. Empty for two kinds of work
+             *     that have no names: requesting TLS certificates, and exporting the audit log and traces.
              */
             names: string[];
         };
@@ -6702,7 +6794,10 @@ export interface components {
          * @enum {string}
          */
         PausedWorkKind: "receivers" | "backups" | "pools" | "sources" | "workflows" | "batch_jobs" | "zk_migrations" | "certificates" | "exports";
-        /** @description The exact container image that one version of a job uses for an image name in its job file. */
+        /**
+         * @description The exact container image that a version of a job uses. The job file gives only an image name,
+         *     such as `nginx:1`. This object records the image to which orch resolved that name.
+         */
         PinnedImage: {
             /** @description Whether orch runs the health check that the image defines with `HEALTHCHECK`. */
             checked: boolean;
@@ -6785,9 +6880,10 @@ export interface components {
          */
         PlannedRemoval: {
             /**
-             * @description Whether this job would be stopped early, before the release's other jobs are up. That
-             *     happens if this job was never up, or holds something that another job of the release needs,
-             *     such as a port. Normally, this job would be stopped only after the other jobs are up.
+             * @description Whether this job would be stopped early. Normally, a release first waits until the submitted
+             *     jobs are running successfully. This job is stopped early if a submitted job needs one of
+             *     this job's resources, such as a port. This job is also stopped early if it has never run
+             *     successfully.
              */
             early: boolean;
             /** @description The job's name in its project. */
@@ -6904,8 +7000,8 @@ export interface components {
          */
         PoolRow: {
             /**
-             * @description How long orch waits for a requested node to join the cluster, for a node to stop, or for a
-             *     lost node to reconnect.
+             * @description The time limit for a requested node to join the cluster. The same limit applies when orch
+             *     waits for a node to stop, and when orch waits for a lost node to reconnect.
              */
             boot_timeout: string;
             /** @description The nodes that the provider is asked to start. */
@@ -6932,7 +7028,7 @@ export interface components {
             min: number;
             /** @description The pool's name. */
             name: string;
-            /** @description The nodes that have joined, without those that are stopping. */
+            /** @description The pool's nodes that have joined the cluster. Nodes that are being stopped are not listed. */
             nodes: string[];
             /** @description How long a node must be unneeded before orch drains it to shrink the pool. */
             shrink_after: string;
@@ -6960,8 +7056,10 @@ export interface components {
         PoolRowState: "steady" | "growing" | "shrinking" | "paused";
         /**
          * @description The status of the preview of one Git branch. A preview is a temporary project that runs the jobs
-         *     of one branch. Previews belong to a source, which is a Git repository that the cluster deploys
-         *     from. Each branch that matches the source's pattern for previews has a row.
+         *     of one branch. Previews are configured on a source. A source is an object that tells the cluster
+         *     to deploy job files from a Git repository. The source has a pattern for the names of the
+         *     branches that get a preview. Each matching branch has a row. To deploy a branch, orch creates a
+         *     separate source for that branch in the preview's project.
          */
         PreviewRow: {
             /** @description The branch's name. */
@@ -6974,14 +7072,14 @@ export interface components {
             /** @description The reason why the preview is in its current state. */
             message: string;
             /**
-             * @description The temporary project that runs the branch's preview. To deploy the branch, orch creates a
-             *     second source in this project. That source has the same name as the original source.
+             * @description The name of the preview's temporary project. In this project, the source that deploys the
+             *     branch has the same name as the source on which the previews are configured.
              */
             project: string;
             /**
-             * @description The preview's state. orch deploys the branch through a second source, in the preview's own
-             *     project. While the preview exists, this field has the state of that source. If the preview
-             *     does not exist, the value is `waiting`, `refused` or `ended`.
+             * @description The preview's state. While the preview exists, this is the state of the source that deploys
+             *     the branch into the preview's project. If the branch currently has no preview, the value is
+             *     `waiting`, `refused` or `ended`.
              */
             state: components["schemas"]["SourceRowState"];
         };
@@ -7013,15 +7111,16 @@ export interface components {
              */
             limit?: number | null;
             /**
-             * @description The quota of each preview's project [default: cpu=2,memory=4Gi,replicas=20,jobs=20]. If the
-             *     template project has a lower limit for a resource, that limit is the default instead.
+             * @description The quota of each preview's project [default: cpu=2,memory=4Gi,replicas=20,jobs=20]. Where
+             *     the template project's quota is lower than one of these default values, the lower value
+             *     becomes the default.
              */
             max?: string | null;
             /** @description Whether scheduled workflows also run on their schedules in previews. */
             schedules?: boolean;
             /**
-             * @description Whether previews also get the secrets of the template project. If this is true, the template
-             *     project must be a different project from the one that owns the source.
+             * @description Whether the secrets of the template project are copied to each preview. This is allowed only
+             *     if the template project is not the project that owns the source (the Git repository).
              */
             secrets?: boolean;
         };
@@ -7101,12 +7200,15 @@ export interface components {
         ProgramReply: {
             /**
              * @description The CPU architecture of the executable, such as `x86_64` or `aarch64`. Absent if the server
-             *     runs release 0.4.0 or earlier.
+             *     runs orch 0.4.0 or earlier.
              */
             architecture?: string | null;
             /** @description An identifier that changes with every start of the server. */
             instance: string;
-            /** @description Whether the server has a leader, and has caught up with it. */
+            /**
+             * @description Whether the server is in contact with the cluster's leader, and has the latest state of the
+             *     cluster.
+             */
             ready: boolean;
             /** @description The server that responded. */
             server: string;
@@ -7221,17 +7323,19 @@ export interface components {
              */
             nodes: string[] | null;
             /**
-             * @description Whether the project has its own namespace for app and job IDs in orch's Marathon-compatible
-             *     and Chronos-compatible APIs. If so, the project's tokens see only the IDs in that namespace.
-             *     Otherwise the project shares one namespace with other projects.
+             * @description Whether the project has a separate namespace for IDs in orch's Marathon-compatible and
+             *     Chronos-compatible APIs. These APIs identify apps and jobs by IDs such as `/shop/web`. If
+             *     true, the project can use the same IDs as other projects, and a client with one of the
+             *     project's tokens sees only the project's IDs. If false, the project shares one namespace
+             *     with other projects.
              * @default null
              */
             own_ids: boolean | null;
             /**
              * Format: int32
-             * @description The project's weight when projects compete for capacity. The weight applies to capacity
-             *     beyond the amounts that are guaranteed to each project. A higher weight gives the project a
-             *     larger share.
+             * @description The project's weight when projects compete for capacity. Each project first gets the
+             *     resources that its quota guarantees. When the remaining capacity is shared out, a project
+             *     with a higher weight gets more.
              * @default null
              */
             weight: number | null;
@@ -7297,9 +7401,11 @@ export interface components {
              */
             nodes: string[];
             /**
-             * @description Whether the project has its own namespace for app and job IDs in orch's Marathon-compatible
-             *     and Chronos-compatible APIs. If so, the project's tokens see only the IDs in that namespace.
-             *     Otherwise the project shares one namespace with other projects.
+             * @description Whether the project has a separate namespace for IDs in orch's Marathon-compatible and
+             *     Chronos-compatible APIs. These APIs identify apps and jobs by IDs such as `/shop/web`. If
+             *     true, the project can use the same IDs as other projects, and a client with one of the
+             *     project's tokens sees only the project's IDs. If false, the project shares one namespace
+             *     with other projects.
              */
             own_ids?: boolean;
             /**
@@ -7312,10 +7418,10 @@ export interface components {
             };
             /**
              * Format: double
-             * @description The project's dominant share of the cluster. For each resource, orch calculates which
-             *     fraction of the cluster's total the project reserves. The share is the largest of these
-             *     fractions, divided by the project's `weight`. Among replicas of equal priority, orch first
-             *     places the replicas of the project with the lowest share.
+             * @description How much of the cluster the project reserves, adjusted for the project's weight. For each
+             *     resource, orch divides the amount that the project reserves by the cluster's total. The
+             *     largest result, divided by the setting `weight`, is the share. When replicas of equal
+             *     priority wait for a node, the project with the lowest share goes first.
              */
             share: number;
             /** @description The project's state. */
@@ -7329,9 +7435,9 @@ export interface components {
             waiting: number;
             /**
              * Format: int32
-             * @description The project's weight when projects compete for capacity. The weight applies to capacity
-             *     beyond the amounts that are guaranteed to each project. A higher weight gives the project a
-             *     larger share.
+             * @description The project's weight when projects compete for capacity. Each project first gets the
+             *     resources that its quota guarantees. When the remaining capacity is shared out, a project
+             *     with a higher weight gets more.
              */
             weight: number;
         };
@@ -7350,9 +7456,9 @@ export interface components {
         ProjectStatus: components["schemas"]["ProjectRow"] & {
             budget?: components["schemas"]["Spending"] | null;
             /**
-             * @description The exceptions for existing jobs of the project. An exception lets a job keep a setting that
-             *     orch would refuse in a new job. The job already had the setting before the cluster began to
-             *     enforce permissions and to separate projects.
+             * @description The settings that older jobs of the project may keep, although orch would refuse the same
+             *     settings in a new job. A job gets such an exception if the job already had the setting when
+             *     access control was turned on in the cluster.
              */
             exceptions?: components["schemas"]["ExceptionRow"][];
             /**
@@ -7362,9 +7468,9 @@ export interface components {
              */
             more_names?: number;
             /**
-             * @description The host names, URL paths, volumes and networks that this project owns, or that other
-             *     projects share with this project. Shared entries are listed first. The list may omit some
-             *     entries that are not shared.
+             * @description The host names, URL paths, volumes and networks that this project may use. Each one is
+             *     either owned by this project, or shared with this project by another project. Shared entries
+             *     are listed first. If the list is long, some entries that are not shared are left out.
              */
             names?: components["schemas"]["NameRow"][];
             /**
@@ -7428,11 +7534,15 @@ export interface components {
         ProxyList: {
             /** @description The proxies that report their status. */
             items: components["schemas"]["ProxyRow"][];
-            /** @description The names of the proxies that have stopped reporting without signing off. */
+            /**
+             * @description The names of the lost proxies. A proxy is lost if it no longer reports its status, and has
+             *     not told the servers that it is shutting down.
+             */
             lost?: string[];
             /**
-             * @description Warnings about proxies that run as jobs, but have not reported their status to the server
-             *     that sent this response. Each warning includes a remedy.
+             * @description Warnings about missing status reports. A proxy can itself be run as an orch job. Each
+             *     warning is about such a proxy, from which the responding server has no status report. Each
+             *     warning includes a remedy.
              */
             warnings?: string[];
         };
@@ -7459,7 +7569,10 @@ export interface components {
          *     proxy reports its status every few seconds.
          */
         ProxyRow: {
-            /** @description The proxy's host, or the address on which it listens. */
+            /**
+             * @description The address of the proxy: either the proxy's host, or the address on which the proxy
+             *     listens.
+             */
             address: string;
             /** @description The names of the features that the proxy supports. Absent if its version is 0.4 or older. */
             capabilities?: string[] | null;
@@ -7473,8 +7586,8 @@ export interface components {
             /** @description The proxy's ports. */
             ports: components["schemas"]["ProxyPort"][];
             /**
-             * @description Descriptions of the proxy's problems, each with a remedy. For example, the proxy can't reach
-             *     a job, has not received a job's last change, or no longer reuses connections to a replica.
+             * @description Descriptions of the proxy's problems, each with a remedy. One example is a job that the
+             *     proxy can't reach. Another is a change of a job that has not reached the proxy yet.
              */
             problems?: string[];
             /**
@@ -7563,7 +7676,10 @@ export interface components {
         PutBackup: {
             /** @description S3's access key ID. */
             access_key_id?: string | null;
-            /** @description The password of the restic repository. The cluster does not store this password. */
+            /**
+             * @description The password of the restic repository. The cluster does not store the password itself. It
+             *     stores the repository's key instead, in encrypted form.
+             */
             password?: string | null;
             /** @description S3's secret access key. */
             secret_access_key?: string | null;
@@ -7582,8 +7698,8 @@ export interface components {
          */
         PutPool: {
             /**
-             * @description How long orch waits for a requested node to join the cluster, for a node to stop, or for a
-             *     lost node to reconnect [default: 10m].
+             * @description The time limit for a requested node to join the cluster. The same limit applies when orch
+             *     waits for a node to stop, and when orch waits for a lost node to reconnect [default: 10m].
              */
             boot_timeout?: string | null;
             /**
@@ -7656,7 +7772,9 @@ export interface components {
              */
             group_wait: string | null;
             /**
-             * @description Whether the destination may have a host name that resolves to a loopback address.
+             * @description Whether to allow a destination whose host name resolves to a loopback address, such as
+             *     127.0.0.1. Notifications to such a destination go to the sending server's own host. If
+             *     false, orch refuses such a host name.
              * @default false
              */
             local: boolean;
@@ -7739,8 +7857,9 @@ export interface components {
              */
             grace?: string | null;
             /**
-             * @description Whether the source may connect to loopback addresses of an orch server's host. This is
-             *     implied if the repository's URL has such an address.
+             * @description Whether the orch servers may connect to their own loopback addresses, such as 127.0.0.1, for
+             *     this source. For example, a `notify` URL with such an address needs this setting. If the
+             *     repository's URL has a loopback address, you need not set this.
              */
             local?: boolean;
             /** @description Whether to sync only on request. */
@@ -7759,15 +7878,15 @@ export interface components {
              */
             prune?: boolean;
             /**
-             * @description The Git reference to follow: a branch, a tag or a full ref name. The default is HEAD.
-             *     However, the setting `after` can name another source that must deploy each commit first. The
-             *     default is then the reference of that other source.
+             * @description The Git reference to follow: a branch, a tag or a full ref name. The default is HEAD. If the
+             *     setting `after` names another source, the default is instead the reference that the other
+             *     source follows.
              */
             ref?: string | null;
             /**
-             * @description Whether each directory with a Compose file is a separate application. The application's name
-             *     then prefixes the names of its jobs, volumes and networks. Otherwise all Compose files form
-             *     one application.
+             * @description Whether each directory with a Compose file is a separate application. If true, the names of
+             *     an application's jobs, volumes and networks begin with the application's name. Otherwise all
+             *     Compose files form one application.
              */
             separate?: boolean;
             /**
@@ -7776,9 +7895,9 @@ export interface components {
              */
             signed_by?: string | null;
             /**
-             * @description The setting `after` can name another source that must deploy each commit first, for example
-             *     to a staging project. This is how long the commit must have been healthy in that other
-             *     source before this source applies the commit [default: 0s].
+             * @description How long a commit must have run healthily in another source, such as that of a staging
+             *     project, before this source applies the commit. The setting `after` names the other source
+             *     [default: 0s].
              */
             soak?: string | null;
         };
@@ -7789,12 +7908,15 @@ export interface components {
         QuestionRow: {
             /** @description The answer that is used if nobody answers before the question times out. */
             default?: string | null;
-            /** @description The question's name. The request that answers it uses this name as the key in its `answers`. */
+            /**
+             * @description The question's name. To answer the question, send a request whose field `answers` maps this
+             *     name to your answer.
+             */
             name: string;
             /**
              * @description The step that has asked. Send this value as `step` in the request that answers the question.
-             *     If the step executes once for each combination of values in a `matrix`, the value includes
-             *     the number of the execution, for example `test.2`.
+             *     A step with a `matrix` executes several times, with different values. For such a step, the
+             *     name is followed by the number of the execution, as in `test.2`.
              */
             step: string;
             /** @description The text of the question. */
@@ -7813,9 +7935,9 @@ export interface components {
         QuotaRow: {
             /**
              * Format: double
-             * @description The amount that the project reserves beyond its guarantee. Replicas that use this amount can
-             *     be preempted, that is, stopped to make room for others. Reported only for `cpu`, `memory`,
-             *     `disk` and `gpu`.
+             * @description The amount that the project reserves beyond its guarantee. orch may stop (preempt) the
+             *     replicas that exceed the guarantee, to make room for other replicas. Reported only for
+             *     `cpu`, `memory`, `disk` and `gpu`.
              */
             borrowed?: number | null;
             /**
@@ -7825,8 +7947,9 @@ export interface components {
             guaranteed?: number | null;
             /**
              * Format: double
-             * @description The amount that is actually guaranteed at present. Guarantees shrink in proportion when the
-             *     cluster lacks capacity, for example while nodes are lost or draining.
+             * @description The part of the project's configured guarantee that currently applies. When the cluster has
+             *     too little capacity for all guarantees, orch reduces every project's guarantee in
+             *     proportion. This can happen while nodes are lost or draining.
              */
             guaranteed_now?: number | null;
             /**
@@ -7857,14 +7980,14 @@ export interface components {
          *     nodes.
          */
         RebalanceReply: {
-            /** @description Whether the moves were only computed. */
+            /** @description Whether this was a dry run, in which the moves were planned but no replica was moved. */
             dry_run: boolean;
             /** @description The moves, best first; empty if placement can't be improved. */
             moves: components["schemas"]["MoveRow"][];
         };
         /**
-         * @description A request to rebalance the cluster. Rebalancing moves replicas to other nodes, to improve how
-         *     the replicas are packed and spread.
+         * @description A request to rebalance the cluster. Rebalancing moves replicas to other nodes, if that improves
+         *     the distribution of replicas over the nodes.
          */
         RebalanceRequest: {
             /** @description Whether to only return the moves, and change nothing. */
@@ -7900,9 +8023,9 @@ export interface components {
                 [key: string]: string;
             };
             /**
-             * @description The URL that orch calls when alerts are resolved, written as a template. This setting
-             *     applies to receivers of the type `webhook` [default: the same URL as for firing alerts, in
-             *     `url`].
+             * @description The URL that orch calls when alerts stop firing (are resolved). The URL is written as a Go
+             *     template. This setting applies to receivers of the type `webhook`. By default, orch calls
+             *     the URL in the field `url`, as for firing alerts.
              * @default
              */
             resolve_url: string;
@@ -7963,8 +8086,8 @@ export interface components {
             delivered_at?: components["schemas"]["Time"] | null;
             /**
              * Format: int64
-             * @description The number of notifications that orch discarded because the receiver's queue was full. These
-             *     notifications would have reported that an alert is resolved.
+             * @description The number of notifications that orch discarded because too many notifications were waiting
+             *     for delivery to this receiver. orch discards only notifications about resolved alerts.
              */
             dropped: number;
             /** @description The reason why the receiver is failing. */
@@ -8000,9 +8123,9 @@ export interface components {
             project?: string | null;
             /**
              * Format: int64
-             * @description The number of alerts that have fired or were resolved, but have not been reported to the
-             *     receiver yet. The number includes alerts whose notifications are muted, for example by a
-             *     silence.
+             * @description The number of alerts for which a notification still has to be sent to the receiver. The
+             *     notification can say that the alert is firing, or that the alert is resolved. The number
+             *     includes muted alerts, for example alerts that a user has silenced.
              */
             queued: number;
             /** @description The time after which a notification is repeated. */
@@ -8012,8 +8135,8 @@ export interface components {
             /** @description The receiver's type. */
             type: components["schemas"]["ReceiverType"];
             /**
-             * @description Warnings about likely mistakes in the conditions that select alerts by label. A condition
-             *     with such a mistake does not select the intended alerts.
+             * @description Warnings about likely mistakes in the receiver's conditions on alert labels. Because of such
+             *     a mistake, the receiver may not get the intended alerts.
              */
             warnings?: string[];
         };
@@ -8037,8 +8160,8 @@ export interface components {
          */
         RecoverVolumes: {
             /**
-             * @description Whether to recover the missing volumes of all projects. The caller then needs the
-             *     permissions for a recovery in the whole cluster, not just in one project.
+             * @description Whether to recover the missing volumes of all projects. If true, the caller's permission to
+             *     recover volumes must apply to the whole cluster.
              * @default false
              */
             all_projects: boolean;
@@ -8072,9 +8195,10 @@ export interface components {
              */
             node: string | null;
             /**
-             * @description Whether to recover only the volumes that this request lists (in the field `shown`, copied
-             *     from a dry run), and ignore other missing volumes. Use this to split a large plan into
-             *     several requests. The field `batches` in the response to a dry run says how to split it.
+             * @description Whether to limit the recovery to the volumes in this request's field `shown`. The caller
+             *     copies those volumes from the response to a dry run. Other missing volumes are ignored. Use
+             *     this to carry out a large plan in several requests. The dry run's field `batches` says how
+             *     many volumes to put in each request.
              * @default false
              */
             only_shown: boolean;
@@ -8095,8 +8219,8 @@ export interface components {
             /** @description The name, including the project, of the backup from which the volume is recovered. */
             backup?: string | null;
             /**
-             * @description If the volume is recovered from an outdated copy that a move has left behind, the node that
-             *     has this copy.
+             * @description The node that has the outdated copy from which the volume is recovered. An earlier move of
+             *     the volume left that copy behind. Only for a recovery from such a copy.
              */
             copy_on?: string | null;
             /** @description The node on which the missing data used to be. */
@@ -8112,8 +8236,9 @@ export interface components {
             node?: string | null;
             /**
              * Format: int32
-             * @description A node can have several copies of a volume, if each replica has a separate copy. The copies
-             *     on a node are numbered from 0. This is the number of the missing copy.
+             * @description A number that identifies the missing copy among the volume's copies on the same node,
+             *     starting at 0. One node can have several copies of a volume if each replica has its own
+             *     copy.
              */
             number: number;
             /** @description The volume's project. */
@@ -8134,8 +8259,8 @@ export interface components {
         RecoveredVolumeState: "planned" | "running" | "no_source" | "blocked";
         /**
          * @description A request to deliver a subscription's dead letters again. A subscription is a named reader of a
-         *     topic, and a topic is a message queue. A dead letter is a message that was set aside because no
-         *     consumer processed it.
+         *     topic, and a topic is a message queue. A dead letter is a message that was set aside because its
+         *     deliveries failed.
          */
         RedriveRequest: {
             /**
@@ -8209,9 +8334,9 @@ export interface components {
         ReleaseJobRow: {
             /**
              * Format: int64
-             * @description The version of the job that the release deploys. If the release left the job's definition
-             *     unchanged, or is an undo, the value is the earlier version with which that definition was
-             *     submitted.
+             * @description The job version that this release deploys. A release can deploy a definition that the job
+             *     has had before, because the job is unchanged or because the release is an undo. The value is
+             *     then the number of the version that introduced that definition.
              */
             after: number;
             /**
@@ -8223,9 +8348,9 @@ export interface components {
             before?: number | null;
             blocked_by?: components["schemas"]["BlockingJob"] | null;
             /**
-             * @description Whether an undo has postponed this job's return to the earlier definition. That happens if
-             *     this job must keep serving load balancer routes until another job is up and can take over
-             *     the routes.
+             * @description Whether the undo of this job is postponed. An undo can move load balancer routes from this
+             *     job back to another job. Until that other job is running successfully, this job keeps its
+             *     current version and continues to serve the routes.
              */
             deferred?: boolean;
             /**
@@ -8243,7 +8368,7 @@ export interface components {
             job: string;
             /** @description What the job waits for, or why it has failed, in one line; may be empty. */
             message: string;
-            /** @description How far the job has got with deploying the definition that the release submitted. */
+            /** @description The progress of the job's deployment in this release. */
             state: components["schemas"]["ReleaseJobState"];
             /** @description The job's type, such as `service`. Absent if the job was deleted. */
             type?: string | null;
@@ -8256,8 +8381,8 @@ export interface components {
         /**
          * @description The progress of one job of a release, in a response. A release is a submission of several
          *     jobs as one unit. `up`: the submitted definition is deployed, or a batch job has completed.
-         *     `reverted`: the job has automatically returned to an earlier version. `redefined`: a caller
-         *     or an undo of the release has given the job another definition.
+         *     `reverted`: the job has automatically returned to an earlier version. `redefined`: the job
+         *     was changed again after this release, either by a later request or by undoing the release.
          * @enum {string}
          */
         ReleaseJobState: "up" | "deploying" | "failed" | "reverted" | "stopped" | "redefined";
@@ -8286,20 +8411,21 @@ export interface components {
             /**
              * Format: int64
              * @description Makes the request conditional: it succeeds only if the job's current version is this number.
-             *     With 0, the job must not exist yet. The request must submit exactly one job, stop no jobs,
-             *     and not ask for an automatic undo (`atomic`).
+             *     With 0, the job must not exist yet. This field is allowed only if the request submits
+             *     exactly one job. It can't be combined with `removes` or `atomic`.
              */
             if_version?: number | null;
             /**
-             * @description Whether to look up the jobs' image names at their registries again. Replicas whose image has
-             *     changed are then replaced.
+             * @description Whether to check the container registries for newer images under the same names and tags. If
+             *     a job's image has changed, the job's replicas are replaced.
              */
             pull?: boolean;
             /**
-             * @description The exact images to use, for images that were pushed to the cluster beforehand. Each key is
-             *     an image name. The value maps each platform to the digest that the push returned. These
-             *     digests apply to the jobs of the project that owns the image. The jobs use these digests
-             *     even if another image has since been pushed under the same name.
+             * @description Pins images to exact digests. This is for images that you have pushed to the cluster before
+             *     this request. Each key is an image name. Each value maps a platform to the digest that your
+             *     push returned. The jobs then use your image, even if someone has since pushed another image
+             *     under the same name. A pushed image belongs to a project, and is pinned only for that
+             *     project's jobs.
              */
             pushed?: {
                 [key: string]: {
@@ -8335,7 +8461,8 @@ export interface components {
             hidden: number;
             /**
              * @description The jobs whose progress the release tracks. The list has every job that the release changed.
-             *     The list also has each unchanged job that was not up yet when the release was submitted.
+             *     A job that was submitted without a change is listed only if that job was not yet running
+             *     successfully at the time.
              */
             jobs: components["schemas"]["ReleaseJobRow"][];
             /** @description The reason why the release is in its current state, in one line. It may be empty. */
@@ -8350,16 +8477,16 @@ export interface components {
             /** @description The jobs that the release was asked to stop. */
             removals: components["schemas"]["RemovalRow"][];
             /**
-             * @description The release's state. A release in progress is `deploying`, or `blocked` while a job has
-             *     failed or waits for an operator. An ended release is `succeeded`, `failed` or `superseded`.
-             *     `superseded` means that one of the jobs got another definition before the release ended.
+             * @description The release's state. A release in progress is `deploying` or `blocked`. `blocked` means that
+             *     one of the release's jobs has failed or waits for an operator. An ended release is
+             *     `succeeded`, `failed` or `superseded`. `superseded` means that one of the jobs was changed
+             *     again before the release ended.
              */
             state: components["schemas"]["ReleaseState"];
             /**
-             * @description The reason why an undo did not take place. If this release has failed and was submitted with
-             *     automatic undo (`atomic`), the text says why the cluster did not undo the release. If this
-             *     release is itself an undo, the text says why a job could not return to its earlier
-             *     definition.
+             * @description The reason why the cluster could not undo something. There are two cases. In the first, this
+             *     release has failed, and its automatic undo (the option `atomic`) was refused. In the second,
+             *     this release is itself an undo, and one job could not return to its earlier definition.
              */
             undo_refusal?: string | null;
             undo_state?: components["schemas"]["ReleaseState"] | null;
@@ -8369,8 +8496,8 @@ export interface components {
              */
             undoes?: number | null;
             /**
-             * @description Whether the cluster is about to undo this release, because one of its jobs has failed and
-             *     the release was submitted with automatic undo (`atomic`).
+             * @description Whether the cluster is about to undo this release automatically. That happens when a job of
+             *     the release fails, if the release was submitted with the option `atomic`.
              */
             undoing: boolean;
             /**
@@ -8383,7 +8510,7 @@ export interface components {
         /**
          * @description The state of a release, in a response. A release is a submission of several jobs as one
          *     unit. The release is `blocked` while a job has failed or waits for an operator; a retry can
-         *     still make it succeed. The release is `superseded` if one of its jobs got another definition
+         *     still make it succeed. The release is `superseded` if one of its jobs was changed again
          *     before the release ended.
          * @enum {string}
          */
@@ -8394,10 +8521,11 @@ export interface components {
          */
         RemovalRow: {
             /**
-             * @description Why the job was stopped. `replaced`: the release's other jobs are up. `never_up`: this job
-             *     had never been up. The values `port`, `volume`, `host_path`, `device`, `host_name`, `quota`
-             *     and `capacity` each name a resource. This job was stopped early because another job of the
-             *     release needed that resource.
+             * @description Why the release stopped this job. `replaced` is the normal case: the jobs that the release
+             *     submitted are running successfully. `never_up` means that this job had never run
+             *     successfully, so it was stopped early. Any other value means that this job was stopped early
+             *     to free a resource for a submitted job. The value names the resource: `port`, `volume`,
+             *     `host_path`, `device`, `host_name`, `quota` or `capacity`.
              */
             cause?: string | null;
             /** @description The job's name in the release's project. */
@@ -8414,8 +8542,8 @@ export interface components {
          * @description The progress of stopping a job as part of a release. A release is a submission of several
          *     jobs as one unit, and can also stop jobs. `pending`: the job will stop when the release's
          *     other jobs are up. `stopped`: the release has stopped the job. `left_undone`: the release
-         *     has ended, and the job still runs. `cancelled`: the job was submitted again or stopped by
-         *     other means, or the release was undone.
+         *     has ended without stopping the job. `cancelled`: the release no longer needs to stop the
+         *     job. Someone has submitted the job again, stopped the job separately, or undone the release.
          * @enum {string}
          */
         RemovalState: "pending" | "stopped" | "left_undone" | "cancelled";
@@ -8491,9 +8619,9 @@ export interface components {
             /** @description The reason for the pause, as a phrase to show to the user. Empty if nothing is paused. */
             message: string;
             /**
-             * @description Whether the snapshot was restored as a drill on a test cluster. After a normal restore,
-             *     alert notifications resume as soon as a new agent joins the cluster. After a drill, the
-             *     notifications stay paused even then.
+             * @description Whether the snapshot was restored only for practice, on a test cluster. If true, alert
+             *     notifications stay paused until you resume them. If false, paused alert notifications also
+             *     resume automatically when a new agent joins the cluster.
              */
             rehearsal: boolean;
         };
@@ -8540,28 +8668,29 @@ export interface components {
              */
             paused?: components["schemas"]["RestorePauseStatus"];
             /**
-             * @description Warnings about topics (message queues). Each of these topics differs from its state in the
-             *     snapshot, but the restore has left the topic unchanged.
+             * @description Warnings about existing topics (message queues) that were not restored. The snapshot has
+             *     different contents for these topics, but the topics keep their current contents.
              */
             warnings?: string[];
             /**
              * Format: int64
-             * @description The number of sessions of ZooKeeper clients that the restore has ended. orch serves such
-             *     clients in place of ZooKeeper. Absent if the restore has changed no ZooKeeper data.
+             * @description orch can act as a ZooKeeper server. This is the number of ZooKeeper client sessions that
+             *     were ended by the restore. Absent if the restore has changed no ZooKeeper data.
              */
             zk_sessions_ended?: number | null;
             /**
              * Format: int64
-             * @description The number of sessions of ZooKeeper clients that continue, because the restore has changed
-             *     no ZooKeeper data. orch serves such clients in place of ZooKeeper.
+             * @description orch can act as a ZooKeeper server. This is the number of ZooKeeper client sessions that
+             *     stay open after the restore. Present only if the restore has changed no ZooKeeper data,
+             *     since such a change ends all sessions.
              */
             zk_sessions_kept?: number | null;
             /**
              * Format: int64
-             * @description The number of ZooKeeper sessions that the restore has ended, but whose clients may not know
-             *     that yet. Such a session may have owned ephemeral znodes, which are temporary entries in
-             *     ZooKeeper's tree, used for locks. Until the session's client reconnects or times out, no new
-             *     ephemeral znode can be created under the parents of those entries.
+             * @description orch can act as a ZooKeeper server. This field counts the sessions of ZooKeeper clients that
+             *     the restore has made invalid. Such a client may not know that yet, and may still rely on its
+             *     locks. So orch gives those locks to nobody else until the client reconnects, or until its
+             *     session timeout has passed.
              */
             zk_sessions_revoked?: number | null;
         };
@@ -8601,8 +8730,8 @@ export interface components {
             /** @description Whether the value is JSON. */
             json: boolean;
             /**
-             * @description Whether the variable is locked. Projects inherit the cluster's variables, and jobs inherit
-             *     their project's variables. They can't override a locked variable.
+             * @description Whether the variable is locked, which prevents overriding. Normally, a project can override
+             *     a variable of the cluster, and a job can override a variable that it inherits.
              */
             locked: boolean;
             /**
@@ -8610,7 +8739,7 @@ export interface components {
              * @description The revision's number, from 1.
              */
             revision: number;
-            /** @description The value as text; absent if the variable was deleted. */
+            /** @description The value as text; absent if this revision records the deletion of the variable. */
             value?: string | null;
         };
         /**
@@ -8648,8 +8777,8 @@ export interface components {
             /**
              * Format: int64
              * @description The version to roll back to [default: the last healthy version that differs from the current
-             *     one]. The default is never a version from a failed release that was undone. A release is a
-             *     submission of several jobs together.
+             *     one]. Several jobs can be submitted together as a release. If a release failed and was
+             *     undone, the version from that release is never chosen as the default.
              */
             version?: number | null;
         };
@@ -8659,21 +8788,22 @@ export interface components {
          */
         RollbackSource: {
             /**
-             * @description Whether to apply the commit even if jobs then get new, empty volumes in place of volumes
-             *     with data, as after renaming a directory. This confirmation is needed only if the source
-             *     treats each directory with a Compose file as a separate application (the setting
-             *     `separate`).
+             * @description Whether to apply a commit that would give jobs new, empty volumes; by default, orch refuses
+             *     it. This happens if the commit renames a directory with a Compose file, and the source
+             *     deploys each such directory as its own application (the setting `separate`). The directory's
+             *     name is then part of each volume's name.
              */
             accept_empty?: boolean;
             /**
              * @description Whether to clean up objects that the earlier commit does not define. Jobs are stopped, and
-             *     other objects are removed. Removing over a third of the source's jobs or objects needs a
-             *     confirmation. Setting this field gives that confirmation too.
+             *     other objects are removed. Setting this field also confirms a large cleanup, which orch
+             *     would otherwise block. A cleanup is large if it affects over a third of the source's jobs,
+             *     or over a third of all the source's objects.
              */
             prune?: boolean;
             /**
              * @description The commit to return to, as a full or abbreviated ID. The source must have applied this
-             *     commit before [default: the last earlier commit that was healthy].
+             *     commit before [default: the most recent earlier commit whose jobs were healthy].
              */
             to?: string | null;
         };
@@ -8694,8 +8824,9 @@ export interface components {
          */
         RouteRow: {
             /**
-             * @description The names of the groups of proxies that serve the route. A proxy joins a group by being
-             *     started with the flag `--proxy-group`. A proxy without that flag serves all routes.
+             * @description The proxy groups to which the route is assigned. A proxy in a group serves only that group's
+             *     routes. The proxy's flag `--proxy-group` sets the group. A proxy without that flag serves
+             *     all routes.
              */
             groups: string[];
             /** @description The job. */
@@ -8706,15 +8837,15 @@ export interface components {
              */
             mode: string;
             /**
-             * @description Where clients reach the route on the proxies. Each entry is a host name with a path, or a
-             *     port of the proxies, written like `port 10000`.
+             * @description The addresses at which the proxies accept the route's traffic. An entry is either a host
+             *     name followed by a path, or a port number in the form `port 10000`.
              */
             places: string[];
             /** @description The port's name. */
             port: string;
             /**
-             * @description The reasons why the route is not served everywhere, for example a port that a proxy can't
-             *     open.
+             * @description The problems that keep proxies from serving the route. For example, a proxy can't open the
+             *     route's port.
              */
             problems: string[];
             /** @description The job's project. */
@@ -8731,7 +8862,7 @@ export interface components {
             rules: string[];
             /**
              * @description The route's URLs. Each key is a host name of the route, followed by the path. The value is
-             *     the full URL for that host name and path. A URL is listed only while a proxy serves the URL.
+             *     the full URL for that host name and path. A URL that no proxy currently serves is left out.
              */
             urls?: {
                 [key: string]: string;
@@ -8761,8 +8892,8 @@ export interface components {
              */
             more: number;
             /**
-             * @description The project to which the file belongs. Null if the file belongs to the cluster. The rules of
-             *     such a file see the metrics of the whole cluster.
+             * @description The project to which the file belongs. Null if the file belongs to the cluster instead of a
+             *     project. In that case, the file's rules can read the metrics of the whole cluster.
              */
             project?: string | null;
             /**
@@ -8794,8 +8925,8 @@ export interface components {
             /** @description The owning project. */
             project: string;
             /**
-             * @description A stable, machine-readable code for the reason for the current state, if that reason has a
-             *     code.
+             * @description A stable, machine-readable code that says why the current state was reached. Absent if the
+             *     reason has no code.
              */
             reason_code?: string | null;
             /**
@@ -8817,9 +8948,9 @@ export interface components {
              */
             steps_ended: number;
             /**
-             * @description The explanation of the current state, without a suggested command. The full explanation is
-             *     in the field `message`, and may end with a command that the user can enter to continue the
-             *     run. This field is present only if `message` ends with such a command.
+             * @description A shorter form of the field `message`, which explains the current state. `message` may end
+             *     by suggesting a command that continues the run. This field has the same text without that
+             *     suggestion. Absent if `message` suggests no command.
              */
             summary?: string | null;
             /**
@@ -8836,7 +8967,7 @@ export interface components {
             trigger: string;
             /**
              * Format: int64
-             * @description The version of the workflow.
+             * @description The version of the workflow that this run executes.
              */
             version: number;
         };
@@ -8848,7 +8979,7 @@ export interface components {
         RunSkipped: {
             /** @description The reason why no run was started. */
             message: string;
-            /** @description The run's state; always `skipped`. */
+            /** @description Always `skipped`, which means that no run was started. */
             state: components["schemas"]["RunSkippedState"];
         };
         /**
@@ -8878,8 +9009,8 @@ export interface components {
             /** @description The run's outputs, once it has succeeded. */
             outputs?: Record<string, never>;
             /**
-             * @description The amounts that the run and the run's steps have spent. Each amount is listed with the
-             *     budget that applies. A budget limits what runs of workflows may spend.
+             * @description What the run and its steps have spent on computing resources and paid APIs. Each entry also
+             *     shows the spending limit (budget), if one applies.
              */
             spending?: components["schemas"]["Spending"][];
             /** @description The run's steps, in the order of the job file. */
@@ -8891,9 +9022,10 @@ export interface components {
          */
         RunView: {
             /**
-             * @description The cells of the run's steps, by step and cell number. A cell is the execution of a step for
-             *     one combination of its `matrix` values. At most 200 cells of each step are included. If a
-             *     step has more, the cells that have not succeeded are chosen first.
+             * @description The individual executions of the steps that have a `matrix` in the job file. Such a step is
+             *     executed once for each combination of the matrix's values, and each execution is called a
+             *     cell. The outer key identifies the step, and the inner key is the cell's number. At most 200
+             *     cells per step are included, with preference for cells that have not succeeded.
              */
             cells: {
                 [key: string]: {
@@ -8903,8 +9035,9 @@ export interface components {
             /** @description The run's status, without the list of steps. The steps are in the separate field `steps`. */
             status: components["schemas"]["RunStatus"];
             /**
-             * @description The run's steps, by their position in the job file. A step can run once for each combination
-             *     of values in a `matrix`. Those executions are in the separate field `cells`.
+             * @description The run's steps. The key is the step's position in the job file. A step with a `matrix` in
+             *     the job file is executed once for each combination of the matrix's values. The individual
+             *     executions are not listed here, but in the field `cells`.
              */
             steps: {
                 [key: string]: components["schemas"]["StepRow"];
@@ -9006,7 +9139,7 @@ export interface components {
         SecretWritten: {
             /** @description Whether the write has created a new version. */
             changed: boolean;
-            /** @description The deployments that bring the value to jobs; absent if there are none. */
+            /** @description The deployments that update jobs to the secret's new value. Absent if there are none. */
             deployments?: components["schemas"]["ValueDeployments"];
             /** @description The jobs whose replicas are replaced so that they get the new value. */
             restarted: string[];
@@ -9022,8 +9155,9 @@ export interface components {
             version: number;
         };
         /**
-         * @description Why a server is failing although it runs, in a response. `disk_stalled`: the server's disk
-         *     completes no write. `unreachable`: other servers can't connect to the server.
+         * @description A fault that keeps a running server from working properly, in a response. `disk_stalled`:
+         *     writes to the server's disk don't finish. `unreachable`: other servers can't connect to the
+         *     server.
          * @enum {string}
          */
         ServerFault: "disk_stalled" | "unreachable";
@@ -9041,17 +9175,20 @@ export interface components {
              * Format: int64
              * @description The milliseconds by which the server's clock is ahead of cluster time; negative if the
              *     server's clock is behind. Cluster time is the common clock that the leader keeps. Absent if
-             *     the server is unreachable, or runs an older release of orch.
+             *     the server is unreachable, or if its version of orch is too old to report the difference.
              */
             clock_ahead_ms?: number | null;
             fault?: components["schemas"]["ServerFault"] | null;
-            /** @description Why the server is failing although it runs, in words; absent if no fault is known. */
+            /**
+             * @description A description of the fault that keeps the running server from working properly. Absent if no
+             *     fault is known.
+             */
             fault_message?: string | null;
             /**
              * Format: int32
-             * @description The newest version of the cluster's storage format that the server supports; absent if the
-             *     server is unreachable. Release 0.5 supports format 5. The cluster uses the newest format
-             *     that all servers support.
+             * @description The newest storage format that this server supports. The format in which servers store the
+             *     cluster's state has a version number, such as 5 for orch 0.5. The cluster uses the newest
+             *     format that all servers support. Absent if the server is unreachable.
              */
             format?: number | null;
             /** @description The ID of the server's data directory, as 16 hexadecimal digits. */
@@ -9089,7 +9226,7 @@ export interface components {
         ServiceUse: {
             /**
              * Format: int64
-             * @description Requests and TCP connections in flight.
+             * @description The number of requests that are in progress, plus the number of open TCP connections.
              */
             active: number;
             /**
@@ -9238,8 +9375,8 @@ export interface components {
             /** @description The time when the silence expires. */
             until: components["schemas"]["Time"];
             /**
-             * @description Warnings about likely mistakes in the conditions that select alerts by label. A condition
-             *     with such a mistake does not select the intended alerts.
+             * @description Warnings about likely mistakes in the silence's conditions on alert labels. Because of such
+             *     a mistake, the silence may not mute the intended alerts.
              */
             warnings?: string[];
         };
@@ -9258,8 +9395,8 @@ export interface components {
             /** @description The variable's layer: `cluster`, `project` or `job`. */
             layer: string;
             /**
-             * @description Whether the variable is locked. Projects inherit the cluster's variables, and jobs inherit
-             *     their project's variables. They can't override a locked variable.
+             * @description Whether the variable is locked, which prevents overriding. Normally, a project can override
+             *     a variable of the cluster, and a job can override a variable that it inherits.
              */
             locked: boolean;
             /**
@@ -9303,9 +9440,10 @@ export interface components {
         SourceDiffRow: {
             /**
              * @description What the sync does with the object: `create`, `update`, `start`, `adopt`, `prune` or
-             *     `orphan`. `adopt`: the object already exists as defined, and is managed from the repository
-             *     from now on. `prune`: the object has left the repository, and is stopped or removed.
-             *     `orphan`: the object has left the repository, but stays in the cluster.
+             *     `orphan`. `adopt`: the object already exists and matches the repository, so the sync only
+             *     takes over its management. `prune`: the repository no longer defines the object, so the sync
+             *     stops or removes it. `orphan`: the repository no longer defines the object, but the sync
+             *     leaves it in the cluster.
              */
             action: string;
             /** @description The caller that has changed the object by hand, if the sync would undo that change. */
@@ -9388,9 +9526,10 @@ export interface components {
              */
             health: string;
             /**
-             * @description Whether the cluster matches the commit that the source should deploy. If so, the commit is
-             *     applied, and its batch jobs and workflow runs have succeeded. Also, nothing was changed by
-             *     hand or reverted, and no removal waits for a confirmation.
+             * @description Whether the cluster fully matches the commit that the source should deploy. This requires
+             *     that the commit is applied, and that the commit's batch jobs and workflow runs have
+             *     succeeded. The value is false if an object was changed by hand, or a deployment was rolled
+             *     back. The value is also false while the removal of objects waits for a confirmation.
              */
             in_sync: boolean;
             /**
@@ -9413,7 +9552,7 @@ export interface components {
             project: string;
             /** @description The branch or tag. */
             ref: string;
-            /** @description Whether a requested sync or rollback has yet to end. */
+            /** @description Whether a caller has requested a sync or a rollback that is not finished yet. */
             requested: boolean;
             /** @description The source's state. */
             state: components["schemas"]["SourceRowState"];
@@ -9434,13 +9573,14 @@ export interface components {
         /**
          * @description The state of a source or of a preview, in a response. A source is a Git repository from
          *     which orch deploys. A preview is a temporary deployment of one branch. `out_of_sync`: the
-         *     source waits for a request to deploy, or waits until another source has deployed a commit
-         *     first. `drifted`: something was changed by hand. `reverted`: a job's deployment was undone.
-         *     `held`: the source stays at an older commit after a rollback. `blocked`: a confirmation is
-         *     needed to remove objects that the repository no longer defines. `unreachable`: the Git
-         *     server fails, or lacks the ref. Three states are for a branch that has no preview at
-         *     present. `waiting`: the preview is yet to be created. `refused`: the preview could not be
-         *     created. `ended`: the preview has expired or was deleted.
+         *     source does not deploy yet. It waits for a manual request, or for another source that must
+         *     deploy each commit first. `drifted`: something was changed by hand. `reverted`: a job's
+         *     deployment was undone. `held`: the source stays at an older commit after a rollback.
+         *     `blocked`: a confirmation is needed to remove objects that the repository no longer defines.
+         *     `unreachable`: requests to the Git server fail, or the branch or tag does not exist. The
+         *     following three states apply only to previews. `waiting`: the preview is yet to be created.
+         *     `refused`: the preview could not be created. `ended`: the preview has expired or was
+         *     deleted.
          * @enum {string}
          */
         SourceRowState: "pending" | "syncing" | "deploying" | "synced" | "out_of_sync" | "drifted" | "reverted" | "blocked" | "held" | "suspended" | "failed" | "unreachable" | "waiting" | "refused" | "ended";
@@ -9476,9 +9616,9 @@ export interface components {
              */
             previews: components["schemas"]["PreviewRow"][];
             /**
-             * @description A preview is a temporary deployment of one branch. The source makes previews of the branches
-             *     whose names match a pattern. This is the reason why orch's list of the matching branches is
-             *     outdated or incomplete.
+             * @description The problem that orch had when it last listed the repository's branches for previews. A
+             *     preview is a temporary deployment of one branch. While this field is present, the list of
+             *     previews may be outdated or incomplete.
              */
             previews_error?: string | null;
             /**
@@ -9492,8 +9632,9 @@ export interface components {
              */
             put_by: string;
             /**
-             * @description A warning that the caller who last wrote the source's settings (`put_by`) has lost access
-             *     since then. Absent if the source was suspended because of that loss.
+             * @description A warning that the source's settings were last saved by a caller who has since lost access,
+             *     for example because a token was revoked. Someone who is responsible for the source has to
+             *     save the settings again. Absent if orch has suspended the source for this reason.
              */
             put_by_warning?: string | null;
             /**
@@ -9526,8 +9667,9 @@ export interface components {
             /** @description The project. */
             project: string;
             /**
-             * @description How much more the running steps are expected to spend, by the amount's name, such as `cost`.
-             *     Each value is the estimated total of those steps, minus what they have spent so far.
+             * @description How much more the running steps are expected to spend. Each key is the name of an amount,
+             *     such as `cost`. The value is the estimate for the running steps, minus what those steps have
+             *     already spent.
              */
             reserved: {
                 [key: string]: number;
@@ -9548,9 +9690,9 @@ export interface components {
             step: string;
         };
         /**
-         * @description A standing order, in a response. A standing order is a setting that keeps acting on behalf of
-         *     its author. The author is the caller that wrote the setting. Examples are a scheduled backup, an
-         *     alert receiver and a webhook.
+         * @description A standing order, in a response. A standing order is a setting that makes orch do something
+         *     again and again, such as a scheduled backup, an alert receiver or a webhook. orch does this work
+         *     on behalf of the order's author, who is the caller that wrote the setting.
          */
         StandingOrderRow: {
             /**
@@ -9559,8 +9701,8 @@ export interface components {
              */
             author?: string | null;
             /**
-             * @description The access that the author has lost since writing the setting, in words; null if there is no
-             *     such loss.
+             * @description A text that says which access rights the author has lost since writing the setting. Null if
+             *     the author has lost none.
              */
             loss?: string | null;
             /** @description The order's kind and name, in words. */
@@ -9639,8 +9781,8 @@ export interface components {
         /**
          * @description What a step of a workflow does. `task` runs a container or process, `job` starts or deploys
          *     another job, and `publish` sends a message to a topic (a message queue). The others wait:
-         *     `approve` for an approval, `signal` for a signal sent through the API, `sleep` for a time,
-         *     and `check` for a condition.
+         *     `approve` for an approval, `signal` for a signal sent through the API, `sleep` for time to
+         *     pass, and `check` for a condition to become true.
          * @enum {string}
          */
         StepKind: "task" | "job" | "publish" | "approve" | "signal" | "sleep" | "check";
@@ -9651,8 +9793,9 @@ export interface components {
          */
         StepRow: {
             /**
-             * @description If the step waits for an approval or a signal: the names of the values that the approval or
-             *     signal must provide, each with its type.
+             * @description The values that you must supply when you approve this step or send it a signal through the
+             *     API. Each key is the name of a value, and maps to the value's type. This applies only to
+             *     steps that wait for an approval or a signal.
              */
             answers?: {
                 [key: string]: string;
@@ -9687,13 +9830,13 @@ export interface components {
             /** @description The names of the steps that this step depends on. */
             needs: string[];
             /**
-             * @description A stable, machine-readable code for the reason for the current state, if that reason has a
-             *     code.
+             * @description A stable, machine-readable code that says why the current state was reached. Absent if the
+             *     reason has no code.
              */
             reason_code?: string | null;
             /**
-             * @description The step's cells, at most 200; those that have not succeeded come first. A step without a
-             *     matrix has exactly one.
+             * @description The step's cells. The list shows at most 200, and begins with the cells that have not
+             *     succeeded. A step without a matrix has exactly one cell.
              */
             shown: components["schemas"]["CellRow"][];
             started_at?: components["schemas"]["Time"] | null;
@@ -9702,52 +9845,53 @@ export interface components {
             /** @description The step's name. */
             step: string;
             /**
-             * @description The explanation of the current state, without a suggested command. The full explanation is
-             *     in the field `message`, and may end with a command that the user can enter to continue the
-             *     run. This field is present only if `message` ends with such a command.
+             * @description A shorter form of the field `message`, which explains the current state. `message` may end
+             *     by suggesting a command that continues the run. This field has the same text without that
+             *     suggestion. Absent if `message` suggests no command.
              */
             summary?: string | null;
         };
         /**
          * @description The state of a step in a run of a workflow, or of one cell of the step. A cell is the step's
          *     execution for one combination of the values in its `matrix`. `pending`: earlier steps have
-         *     not ended. `queued`: the step waits for a node, or for other steps in its `concurrency`
-         *     group to end. `waiting`: the step waits for an answer, a condition or a time.
+         *     not ended. `queued`: the step waits for room on a node, or for its turn under a limit on
+         *     simultaneous steps (the key `concurrency`). `waiting`: the step waits for an answer, a
+         *     condition or a time.
          * @enum {string}
          */
         StepRowState: "pending" | "queued" | "running" | "retrying" | "waiting" | "succeeded" | "failed" | "skipped" | "cancelled";
         /**
          * @description The response to a submission of job files. Several jobs of a project that are submitted together
-         *     form a release. A release has a number, and can be undone as a whole. A submission can also name
-         *     jobs to remove. The release stops the jobs to remove once the submitted jobs are up. Sometimes
-         *     no release is possible, for example because the combined size of the jobs is too large. The
-         *     server then submits the jobs one by one.
+         *     form a release. A release has a number, and can be undone as a whole. A submission can also ask
+         *     to remove existing jobs. The release stops those existing jobs after the submitted jobs are up.
+         *     Sometimes the server can't create a release, for example because the jobs together are too
+         *     large. The server then submits the jobs one by one.
          */
         SubmitReply: {
             /** @description The jobs, one per document of the job file, in order. */
             jobs: components["schemas"]["SubmittedJob"][];
             /**
-             * @description The jobs that still run although an earlier release was meant to remove them. That release
-             *     ended before it could stop these jobs. An earlier release is considered only if it included
-             *     a job that the current request names. Each entry is `PROJECT/JOB`.
+             * @description The jobs that an earlier release should have removed, but that are still running. The
+             *     earlier release ended before stopping these jobs. The server checks only the earlier
+             *     releases that have a job in common with the current request. Each entry is `PROJECT/JOB`.
              */
             left_undone?: string[];
             /**
-             * @description The release that the submission has created in each project. No release is created in three
-             *     cases: the submission has only one job, there is nothing left to do, or the server submitted
-             *     the jobs one by one.
+             * @description The releases that the submission has created, at most one per project. The list is empty if
+             *     the submission has only one job, or if the submission needs no changes. The list is also
+             *     empty if the server had to submit the jobs one by one.
              */
             releases?: components["schemas"]["SubmittedRelease"][];
             /**
-             * @description The jobs that the server has stopped immediately, because the request asked to remove them.
-             *     Normally, a release stops such jobs later. The server stops them immediately only if the
-             *     submitted jobs did not form a release.
+             * @description The jobs that the request asked to remove, and that the server has already stopped. This
+             *     list is filled only if the submission created no release. If there is a release, the jobs
+             *     are stopped later, as part of the release.
              */
             stopped?: string[];
         };
         /** @description The result for one job, in the response to a submission of job files. */
         SubmittedJob: {
-            /** @description Whether the submission created this version. */
+            /** @description Whether the submission changed or created the job, and so made a new version of the job. */
             changed: boolean;
             /**
              * @description The image names that now refer to a different image than before, for example because a tag
@@ -9757,8 +9901,9 @@ export interface components {
             /** @description The job's name in its project. */
             job: string;
             /**
-             * @description The job's named volumes that are new to the cluster. Such a volume starts empty, unless the
-             *     node already has a volume with the same name.
+             * @description The job's named volumes of which the cluster has no record yet. Such a volume normally
+             *     starts empty. But if the job's node already has an unrecorded volume of the same name, the
+             *     job uses that volume and its data.
              */
             new_volumes?: string[];
             /** @description The owning project. */
@@ -9778,8 +9923,8 @@ export interface components {
          */
         SubmittedRelease: {
             /**
-             * @description Whether this request created the release. If false, an earlier submission of the same jobs
-             *     created it, and that release continues.
+             * @description Whether this request created a new release. If false, the same jobs were already submitted
+             *     earlier, and the response identifies the release of that earlier submission.
              */
             created: boolean;
             /**
@@ -9833,18 +9978,18 @@ export interface components {
             in_flight: number;
             /**
              * Format: int32
-             * @description How many times a message is delivered before it is set aside as a dead letter; null if there
-             *     is no limit.
+             * @description The maximum number of attempts to deliver one message. If all attempts fail, the message
+             *     becomes a dead letter. Null if there is no limit.
              */
             max_deliver?: number | null;
             /** @description The subscription's name in its project. */
             name: string;
             /**
              * Format: int64
-             * @description The age in seconds of the oldest message that is ready for delivery, or was delivered and is
-             *     not acknowledged yet; 0 if there is no such message. The age counts from when the message
-             *     was published, or from the end of the delay that its publisher asked for. Messages that are
-             *     currently delayed and dead letters do not count.
+             * @description The age of the oldest unacknowledged message, in seconds; 0 if there is none. Dead letters
+             *     don't count. Neither do messages that are waiting for a delay to end before they are
+             *     delivered. If a message was published with a delay, its age is measured from the end of the
+             *     delay.
              */
             oldest_seconds: number;
             /** @description The project that owns the subscription and consumes its messages. */
@@ -9870,8 +10015,8 @@ export interface components {
             filters: string[] | null;
             /**
              * Format: int32
-             * @description How many times a message is delivered without success before it is set aside as a dead
-             *     letter [default: 5].
+             * @description The maximum number of attempts to deliver one message. If all attempts fail, the message is
+             *     set aside, and is then called a dead letter [default: 5].
              * @default null
              */
             max_deliver: number | null;
@@ -9900,8 +10045,9 @@ export interface components {
             /** @description The caller that has asked for the sync. */
             by?: string | null;
             /**
-             * @description The cause of the sync: `commit` (a new commit), `drift` (a change by hand that is undone),
-             *     `request` or `rollback`.
+             * @description The cause of the sync: `commit` (a new commit), `drift` (the sync undoes a manual change in
+             *     the cluster), `request` (a caller asked for the sync) or `rollback` (a return to an earlier
+             *     commit).
              */
             cause: string;
             /**
@@ -9944,10 +10090,10 @@ export interface components {
          */
         SyncSource: {
             /**
-             * @description Whether to apply the commit even if jobs then get new, empty volumes in place of volumes
-             *     with data, as after renaming a directory. This confirmation is needed only if the source
-             *     treats each directory with a Compose file as a separate application (the setting
-             *     `separate`).
+             * @description Whether to apply a commit that would give jobs new, empty volumes; by default, orch refuses
+             *     it. This happens if the commit renames a directory with a Compose file, and the source
+             *     deploys each such directory as its own application (the setting `separate`). The directory's
+             *     name is then part of each volume's name.
              */
             accept_empty?: boolean;
             /**
@@ -9957,8 +10103,9 @@ export interface components {
             commit?: string | null;
             /**
              * @description Whether to clean up objects that the repository no longer defines. Jobs are stopped, and
-             *     other objects are removed. Removing over a third of the source's jobs or objects needs a
-             *     confirmation. Setting this field gives that confirmation too.
+             *     other objects are removed. Setting this field also confirms a large cleanup, which orch
+             *     would otherwise block. A cleanup is large if it affects over a third of the source's jobs,
+             *     or over a third of all the source's objects.
              */
             prune?: boolean;
         };
@@ -10063,8 +10210,9 @@ export interface components {
             warnings: components["schemas"]["TimeWarning"][];
         };
         /**
-         * @description A warning in the cluster's status. Either a wrong clock causes a problem, or the number of
-         *     servers differs from the expected number, which the server flag `--expect` sets.
+         * @description A warning in the cluster's status. The warning is about a wrong clock, except in one case. It
+         *     can also say that the cluster does not have the expected number of servers. The server flag
+         *     `--expect` sets that number.
          */
         TimeWarning: {
             /** @description The remedy. */
@@ -10072,8 +10220,9 @@ export interface components {
             /** @description The problem in words. */
             sentence: string;
             /**
-             * @description What the warning is about: `cluster time`, `clocks`, `authority` (the certificate authority)
-             *     or `servers` (their number).
+             * @description What the warning is about: `cluster time` (the common clock that the leader keeps), `clocks`
+             *     (the clocks of the servers), `authority` (the cluster's certificate authority) or `servers`
+             *     (the number of servers).
              */
             subject: string;
         };
@@ -10125,8 +10274,8 @@ export interface components {
             /** @description The permissions that the token has in addition to those of its role, for example `exec:job`. */
             allow?: string[];
             /**
-             * @description The roles that the token gets from role bindings, in addition to its own role. A binding
-             *     gives a role to a user, group, token or job.
+             * @description The additional roles that the token gets from role bindings. A role binding is a separate
+             *     object that gives a role to a user, group, token or job.
              */
             bindings?: components["schemas"]["TokenBinding"][];
             /** @description The time when the token was created. */
@@ -10137,8 +10286,9 @@ export interface components {
             expired: boolean;
             expires_at?: components["schemas"]["Time"] | null;
             /**
-             * @description The token's roles in projects. Each key is a project whose list of members has this token's
-             *     name. The value is the token's role in that project.
+             * @description The token's roles in projects. A project can list tokens by name as its members, and gives
+             *     each member a role. Each key is a project that lists this token. The value is the token's
+             *     role in that project.
              */
             member_of?: {
                 [key: string]: string;
@@ -10172,8 +10322,10 @@ export interface components {
              */
             bytes: number;
             /**
-             * @description Which other limit restricts the topic, in words: `the project's quota` or
-             *     `the project's part of the cluster's limit`.
+             * @description A text that says where this limit comes from. `the project's quota`: the quota of the
+             *     project that owns the topic. `the project's part of the cluster's limit`: the cluster has
+             *     one limit for the messages of all projects, and this project may use only a part of that
+             *     amount.
              */
             set_by: string;
         };
@@ -10201,8 +10353,8 @@ export interface components {
             bytes: number;
             /**
              * Format: int64
-             * @description The number of messages that expired or were dropped before a subscription had acknowledged
-             *     them.
+             * @description The number of messages that the topic removed although a subscription had not acknowledged
+             *     them yet. This happens, for example, when a message expires.
              */
             dropped: number;
             /**
@@ -10212,7 +10364,7 @@ export interface components {
             grants: {
                 [key: string]: string[];
             };
-            /** @description The age at which messages expire; none: never. */
+            /** @description The age at which messages expire; null if messages never expire. */
             keep?: string | null;
             /**
              * @description A description of the last refused attempt to publish a message: its time, publisher and
@@ -10238,7 +10390,8 @@ export interface components {
             project: string;
             /**
              * Format: int64
-             * @description The number of attempts to publish a message that were refused, or whose outcome is unknown.
+             * @description The number of failed attempts to publish a message. An attempt counts as failed if it was
+             *     refused, or if it is not known whether the message was stored.
              */
             refused?: number;
             /**
@@ -10255,8 +10408,8 @@ export interface components {
             size: number;
             /**
              * Format: int64
-             * @description The number of messages that were not stored because they matched no subscription; only for a
-             *     topic that is set to discard such messages (the retention policy `interest`).
+             * @description The number of published messages that the topic discarded because they matched no
+             *     subscription. A topic discards such messages only if its setting `retention` is `interest`.
              */
             skipped?: number;
             /**
@@ -10358,8 +10511,8 @@ export interface components {
              */
             block?: string | null;
             /**
-             * @description The number of IP addresses that belonged to allocations which have ended, and that can't be
-             *     reused yet.
+             * @description The number of the node's IP addresses that are no longer in use, but can't be reused yet.
+             *     These addresses belonged to allocations that have ended.
              */
             held: number;
             /** @description The node. */
@@ -10370,8 +10523,9 @@ export interface components {
              */
             port?: number | null;
             /**
-             * @description A description of the node's problem with cluster networks. The text says why no further
-             *     allocations on the node can join such a network, or why the node can't be reached.
+             * @description The node's problem with cluster networks, in words. The problem is either that the node
+             *     can't attach more allocations to cluster networks, or that the node can't be reached. The
+             *     text gives the reason.
              */
             problem?: string | null;
             /** @description The public key of the node's tunnel, in Base64. */
@@ -10380,8 +10534,8 @@ export interface components {
         /** @description A node that did not answer when volumes were listed. Its volumes are missing from the response. */
         UnansweredNode: {
             /**
-             * @description Whether this node is known to hold volumes that belong to jobs and match the request's
-             *     filters.
+             * @description Whether the cluster's records show that the node has volumes that belong in this list. Only
+             *     volumes that jobs use are considered.
              */
             has_data: boolean;
             /** @description The node. */
@@ -10410,7 +10564,10 @@ export interface components {
              *     stopped last, after the other jobs have returned to their earlier versions and are up.
              */
             stops: string[];
-            /** @description The jobs that have their earlier definition already. */
+            /**
+             * @description The jobs that the undo need not change, because they already have the definition from before
+             *     the release.
+             */
             unchanged: string[];
             /**
              * Format: int64
@@ -10453,9 +10610,9 @@ export interface components {
             type: string;
             /**
              * Format: int64
-             * @description The new version of the job that the undo creates, as a copy of the earlier definition.
-             *     Absent in a dry run. Also absent if the undo of this job is postponed until another job can
-             *     take over this job's load balancer routes.
+             * @description The number of the job's new version. The undo creates this version by copying the earlier
+             *     definition. Absent in a dry run. Also absent if the undo of this job is postponed, because
+             *     the job must keep serving load balancer routes until another job can take over.
              */
             version?: number | null;
         };
@@ -10512,7 +10669,10 @@ export interface components {
             /** @description Allocations, highest CPU usage first. */
             allocations: components["schemas"]["AllocationUse"][];
             at?: components["schemas"]["Time"] | null;
-            /** @description If usage was requested for a past time, the reasons why some of the data is missing. */
+            /**
+             * @description The reasons why some of the usage data is missing. Only for a request that asks for a time
+             *     in the past.
+             */
             gaps?: string[];
             /**
              * Format: int64
@@ -10529,9 +10689,9 @@ export interface components {
          */
         UseVolume: {
             /**
-             * @description Whether the jobs may start on the chosen node even if some of their other data stays behind
-             *     on another node. This concerns data in anonymous (unnamed) volumes, in host directories, and
-             *     in volumes with a volume driver.
+             * @description Whether the jobs may start on the chosen node without some of their other data. Three kinds
+             *     of data can stay behind on another node: anonymous (unnamed) volumes, host directories, and
+             *     volumes that use a volume driver.
              */
             allow_empty?: boolean;
             /** @description Whether to only check the request and return what it would do, without changing anything. */
@@ -10565,9 +10725,9 @@ export interface components {
          */
         ValueDeployment: {
             /**
-             * @description Whether the deployment is blocked by another job that this job depends on. The new version
-             *     can't start until that other job is fixed. Meanwhile, this job's running replicas are not
-             *     restarted.
+             * @description Whether the deployment is blocked because this job depends on another job, and that other
+             *     job has a problem. The new version can't start until the problem is fixed. Meanwhile, this
+             *     job's replicas are not restarted.
              */
             blocked?: boolean;
             /** @description The job's name. */
@@ -10608,16 +10768,17 @@ export interface components {
             /** @description Whether the variable's value is JSON. */
             json?: boolean;
             /**
-             * @description Whether the variable is locked. Projects inherit the cluster's variables, and jobs inherit
-             *     their project's variables. They can't override a locked variable.
+             * @description Whether the variable is locked, which prevents overriding. Normally, a project can override
+             *     a variable of the cluster, and a job can override a variable that it inherits.
              */
             locked?: boolean;
             /** @description The time when the variable was last written. */
             modified_at: components["schemas"]["Time"];
             /**
              * Format: int64
-             * @description The index of the variable's last write. Pass it as `?if_index=` to write only if the
-             *     variable has not changed since.
+             * @description The position of the variable's last write in the cluster's Raft log. Pass this number as
+             *     `?if_index=` in a later write. That write then succeeds only if the variable has not changed
+             *     in the meantime.
              */
             modified_index: number;
             /** @description The variable's path within its project or job. */
@@ -10644,13 +10805,14 @@ export interface components {
             deployments?: components["schemas"]["ValueDeployments"];
             /**
              * Format: int64
-             * @description The index of this write. Pass it as `?if_index=` in the next write, to write only if the
-             *     variable has not changed since.
+             * @description The position of this write in the cluster's Raft log. Pass this number as `?if_index=` in
+             *     the next write. That write then succeeds only if the variable has not changed in the
+             *     meantime.
              */
             index: number;
             /**
-             * @description A warning if orch deploys the variable from a Git repository, and will therefore undo this
-             *     write.
+             * @description A warning that this write will be undone. Present if orch keeps the variable in sync with a
+             *     Git repository.
              */
             warning?: string | null;
         };
@@ -10688,8 +10850,8 @@ export interface components {
             /** @description The node on which the jobs run from now on. */
             node: string;
             /**
-             * @description Warnings about the choice. For example, the jobs don't get some data, or a lost node may
-             *     still be running the jobs.
+             * @description Warnings about the consequences of the choice. For example, a warning can say that the jobs
+             *     will start without some of their data, or that the jobs may still be running on a lost node.
              */
             warnings: string[];
         };
@@ -10726,8 +10888,8 @@ export interface components {
             cancellable: boolean;
             /**
              * Format: int64
-             * @description The progress of the current pass: the number of bytes that have been compared between the
-             *     old and the new node.
+             * @description The progress of the current pass, in bytes. Each pass compares the data on the old node with
+             *     the data on the new node. This is the amount that the pass has compared so far.
              */
             compared: number;
             /**
@@ -10798,7 +10960,10 @@ export interface components {
          * @enum {string}
          */
         VolumeMoveState: "copying" | "stopping" | "verifying" | "starting" | "done" | "failed" | "cancelled" | "undone";
-        /** @description A response with one page of the list of volumes. Each page covers some of the nodes. */
+        /**
+         * @description A response with one page of the list of volumes. The list is split into pages by node: each page
+         *     has the volumes of some of the cluster's nodes.
+         */
         VolumePage: {
             /** @description The volumes. More pages can follow even if this list is empty. */
             items: components["schemas"]["VolumeRow"][];
@@ -10824,17 +10989,19 @@ export interface components {
          */
         VolumeRecovery: {
             /**
-             * @description One request can recover only a limited number of volumes, so the plan is split into batches.
-             *     This list has the number of volumes in each batch. The volumes with the status `planned`
-             *     fill the batches in order. If there are several batches, send one request for each: list the
-             *     batch's volumes in the request's field `shown`, and set `only_shown`. Wait for the
-             *     operations of one request to end before sending the next.
+             * @description The sizes of the batches in which the volumes have to be recovered. One request can recover
+             *     only a limited number of volumes. For example, the sizes 20 and 5 mean two requests: one for
+             *     the first 20 volumes that have the status `planned`, and one for the next 5. In each
+             *     request, list the batch's volumes in the field `shown`, and set `only_shown` to true. Wait
+             *     until one batch's operations have ended before you send the next request.
              */
             batches: number[];
             /**
-             * @description Whether the plan covers every missing volume. This does not mean that the recovery has
-             *     ended. False if a volume is left out, or if an unreadable backup repository may have further
-             *     volumes. Also false if the record of one of the plan's operations is not available.
+             * @description Whether the plan covers every missing volume. True does not mean that the recovery has
+             *     ended. The value is false in three cases. First, the plan can't recover one of the volumes.
+             *     Second, a backup repository can't be read, so there may be missing volumes that the cluster
+             *     does not know about. Third, the plan refers to a background operation whose record is not
+             *     available.
              */
             complete: boolean;
             /**
@@ -10857,8 +11024,8 @@ export interface components {
             /** @description The nodes on which the volume's data was lost. The jobs no longer wait for that data. */
             nodes: string[];
             /**
-             * @description A warning that the jobs may get other existing data of this volume, instead of an empty
-             *     volume.
+             * @description A warning that the jobs may not start with an empty volume. Present if a node still has a
+             *     volume of this name, whose files the jobs may get. The warning names that node.
              */
             warning?: string | null;
         };
@@ -10884,8 +11051,8 @@ export interface components {
          */
         VolumeRow: {
             /**
-             * @description Whether the volume is in use. True if a container mounts the volume. Also true if a job
-             *     needs the volume now, unless that job is stopped.
+             * @description Whether the volume is in use: either a container mounts the volume, or a job currently needs
+             *     the volume. Stopped jobs do not count.
              */
             in_use: boolean;
             /** @description The volume's name in the container engine, such as Docker. */
@@ -10901,8 +11068,9 @@ export interface components {
             project: string;
             record?: components["schemas"]["CopyRecord"] | null;
             /**
-             * @description A warning that removing the volume would delete a job's data. That job is not running now,
-             *     but would use the volume later.
+             * @description A warning about how removing the volume from this node would affect a job's next run. The
+             *     run would start without the data, or could get older data from another node. Present only if
+             *     a job would be affected in this way.
              */
             removal_warning?: string | null;
             /**
@@ -10956,14 +11124,14 @@ export interface components {
         /** @description The response that reports the identity and the permissions of the API's caller. */
         Whoami: {
             /**
-             * @description The role bindings that apply to the caller, each in words. A role binding gives a role to a
-             *     user, group, token or job. An example is `deployer to group:sso/ops in project shop`.
+             * @description The role bindings that apply to the caller. A role binding gives a role to a user, group,
+             *     token or job. Each entry is a text that names the role and who gets the role, for example
+             *     `deployer to group:sso/ops in project shop`.
              */
             bindings?: string[];
             /**
-             * @description The project to use when a command of the caller names no project. Normally, such a command
-             *     uses the project `default`. This field is present only if the caller has no access to
-             *     `default`.
+             * @description The project that the caller's commands should use when they name no project. Present only if
+             *     the caller has no access to the project named `default`, which commands normally use.
              */
             default_project?: string | null;
             expires_at?: components["schemas"]["Time"] | null;
@@ -11052,9 +11220,8 @@ export interface components {
             stat: components["schemas"]["ZkStat"];
         };
         /**
-         * @description A part of the response about an import from a ZooKeeper ensemble. The import has taken over the
-         *     sessions of the ensemble's clients. This part shows how many of those clients have reconnected
-         *     to orch.
+         * @description A part of the response about an import from ZooKeeper. The import has taken over the sessions of
+         *     ZooKeeper's clients. This part shows how many of those clients have reconnected to orch.
          */
         ZkClients: {
             /**
@@ -11090,8 +11257,8 @@ export interface components {
             waiting: number;
         };
         /**
-         * @description Properties of the data that was copied from a ZooKeeper ensemble, in a response. The ZooKeeper
-         *     settings of orch's servers must support these properties.
+         * @description Properties of the data that was copied from ZooKeeper, in a response. The ZooKeeper settings of
+         *     orch's servers must support these properties.
          */
         ZkContents: {
             /**
@@ -11108,11 +11275,11 @@ export interface components {
             largest_path: string;
             /**
              * Format: int64
-             * @description The size in bytes of the request that a client would send to write the current data of the
-             *     largest znode. The maximum request size of orch's servers must be at least this large.
+             * @description The size of the request that is needed to write the largest znode, in bytes. orch's servers
+             *     must accept requests of at least this size.
              */
             largest_request: number;
-            /** @description Whether the ensemble's znode `/zookeeper/config` lists addresses to which clients connect. */
+            /** @description Whether the copied znode `/zookeeper/config` lists addresses to which clients connect. */
             lists_client_addresses: boolean;
             /**
              * Format: int32
@@ -11162,13 +11329,13 @@ export interface components {
             bytes: number;
             clients?: components["schemas"]["ZkClients"] | null;
             /**
-             * @description The copy can be verified by comparing it with a second, fresh copy of the source. This is
-             *     the zxid at which such a comparison was requested; null once the comparison is done.
+             * @description The zxid at which a verification of the copy was requested; null once the verification is
+             *     done. The verification copies the source a second time, and compares the two copies.
              */
             compare_since?: string | null;
             /**
-             * @description The zxid at which the copy was last verified by comparing it with a second, fresh copy of
-             *     the source.
+             * @description The zxid at which the copy last passed a verification. The verification copies the source a
+             *     second time, and compares the two copies.
              */
             compared_at?: string | null;
             cut_over_at?: components["schemas"]["Time"] | null;
@@ -11176,9 +11343,17 @@ export interface components {
             cut_over_zxid?: string | null;
             /** @description The digest of the copy. */
             digest: string;
-            /** @description The digest of the copy as ZooKeeper servers compute it if their character set is ASCII. */
+            /**
+             * @description The digest that a ZooKeeper server would compute for the copy if that server's character set
+             *     were ASCII. The same tree can have a different digest in each character set. If the source's
+             *     servers use ASCII, compare their digest with this value.
+             */
             digest_ascii: string;
-            /** @description The digest of the copy as ZooKeeper servers compute it if their character set is ISO 8859-1. */
+            /**
+             * @description The digest that a ZooKeeper server would compute for the copy if that server's character set
+             *     were ISO 8859-1. The same tree can have a different digest in each character set. If the
+             *     source's servers use ISO 8859-1, compare their digest with this value.
+             */
             digest_latin1?: string;
             /**
              * Format: int64
@@ -11205,8 +11380,9 @@ export interface components {
              */
             heard_ms_ago?: number | null;
             /**
-             * @description Whether orch still refuses ZooKeeper clients although the import has ended. That is the case
-             *     after a live migration was aborted.
+             * @description Whether orch still refuses connections from ZooKeeper clients, although the import has
+             *     ended. orch refuses clients while a live migration is copying. If the migration is aborted,
+             *     orch keeps refusing them, because they would not find their data or their sessions in orch.
              */
             keeps_closed: boolean;
             /**
@@ -11221,7 +11397,7 @@ export interface components {
             lag_transactions?: number | null;
             /** @description Whether the import is a live migration, which follows the source until the cutover. */
             live: boolean;
-            /** @description The servers of the source ensemble, from its `/zookeeper/config`. */
+            /** @description The source's ZooKeeper servers, as listed in the source's znode `/zookeeper/config`. */
             members: components["schemas"]["ZkMember"][];
             merged?: components["schemas"]["ZkMerged"] | null;
             /**
@@ -11250,7 +11426,11 @@ export interface components {
             orphans?: number;
             /** @description The phase of the import. */
             phase: components["schemas"]["MigrationPhase"];
-            /** @description Client ports of the source ensemble that were seen open. */
+            /**
+             * @description The ports on which the source's servers were found to accept ZooKeeper clients. Each entry
+             *     has the time of the last test that found its port open. orch's command line runs such a test
+             *     at the start of a live migration, and again before the clients switch to orch.
+             */
             ports_seen: components["schemas"]["ZkPortSeen"][];
             /**
              * Format: int64
@@ -11285,8 +11465,8 @@ export interface components {
             transactions: number;
             /**
              * Format: int64
-             * @description The number of znodes whose ACL was already missing in the source. Only ZooKeeper's super
-             *     user can access such a znode until an ACL is set.
+             * @description The number of copied znodes that have no known ACL, because the source itself had lost their
+             *     ACL. Until such a znode gets a new ACL, only ZooKeeper's super user can access the znode.
              */
             unknown_acls?: number;
             /**
@@ -11299,7 +11479,7 @@ export interface components {
         };
         /**
          * @description One server of a ZooKeeper ensemble, in a response about an import. The import copies data from
-         *     that ensemble to orch.
+         *     that ensemble to orch. An ensemble is a cluster of ZooKeeper servers.
          */
         ZkMember: {
             /** @description The address of the server's client port, as `host:port`, if it is configured. */
@@ -11343,15 +11523,16 @@ export interface components {
             stat: components["schemas"]["ZkStat"];
         };
         /**
-         * @description An open client port of a ZooKeeper ensemble, in a response about a migration from that ensemble
-         *     to orch. While the port is open, clients can still connect to the ensemble.
+         * @description A port on which a ZooKeeper server was found to accept clients, in a response about a migration
+         *     from ZooKeeper to orch. orch's command line tests such ports. While the port is open, clients
+         *     can still connect to ZooKeeper.
          */
         ZkPortSeen: {
             /** @description The port's address, as `host:port`. */
             address: string;
-            /** @description The time when the port was last seen open. */
+            /** @description The time when a test last found the port open. */
             at: components["schemas"]["Time"];
-            /** @description The machine that saw the port open. */
+            /** @description The host from which the port was tested and found open. */
             from: string;
         };
         /**
@@ -11398,10 +11579,11 @@ export interface components {
          */
         ZkSession: {
             /**
-             * @description The paths of the session's first ten ephemeral znodes; long paths are shortened. If
-             *     restoring a snapshot of the cluster's state has ended the session (the state `revoked`), the
-             *     parents of those znodes are listed instead. No ephemeral znode can be created below those
-             *     parents while the session has that state.
+             * @description The paths of the session's first ten ephemeral znodes. Long paths are shortened. A session
+             *     in the state `revoked` is an exception. Such a session was ended when a snapshot of the
+             *     cluster's state was restored, but the client may still believe that it holds its locks. For
+             *     a revoked session, the list has the parent paths of the ephemeral znodes. Other clients
+             *     can't create ephemeral znodes under these parents yet.
              */
             ephemeral_paths: string[];
             /**
@@ -11412,16 +11594,16 @@ export interface components {
             /** @description The session's ID, for example `0x1f`. */
             id: string;
             /**
-             * @description The session's state. `waiting`: the session was imported from a ZooKeeper ensemble, and its
-             *     client has not reconnected to orch yet. `revoked`: restoring a snapshot of the cluster's
-             *     state has ended the session, and its client may not know that yet.
+             * @description The session's state. `waiting`: the session was imported from ZooKeeper, and its client has
+             *     not reconnected to orch yet. `revoked`: the session was ended when a snapshot of the
+             *     cluster's state was restored, and the client may not know that yet.
              */
             state: components["schemas"]["ZkSessionState"];
             /**
              * Format: int64
-             * @description The time left for the client to reconnect, in milliseconds. The client gets at least this
-             *     long. Only for a session that was imported from a ZooKeeper ensemble, and whose client has
-             *     not reconnected to orch yet. The countdown starts again when the cluster gets a new leader.
+             * @description The minimum time that the client still has to reconnect, in milliseconds. The actual time
+             *     can be longer: the countdown starts again when the cluster gets a new leader. Present only
+             *     if the session was imported from ZooKeeper, and the client has not reconnected to orch yet.
              */
             time_left_ms?: number | null;
             /**
@@ -11431,16 +11613,16 @@ export interface components {
             timeout_ms: number;
         };
         /**
-         * @description The state of a ZooKeeper client's session. `waiting`: the session was imported from a
-         *     ZooKeeper ensemble, and its client has not reconnected to orch yet. `revoked`: restoring a
-         *     snapshot of the cluster's state has ended the session, and its client may not know that yet.
+         * @description The state of a ZooKeeper client's session. `waiting`: the session was imported from
+         *     ZooKeeper, and its client has not reconnected to orch yet. `revoked`: the session was ended
+         *     when a snapshot of the cluster's state was restored, and the client may not know that yet.
          * @enum {string}
          */
         ZkSessionState: "active" | "waiting" | "revoked" | "expired" | "ended";
         /**
          * @description The settings of an orch server's ZooKeeper endpoint, in a response. The endpoint is the port on
-         *     which the server serves ZooKeeper clients. Each field corresponds to the server's flag `--zk-…`
-         *     of the same name. Secrets are left out.
+         *     which the server serves ZooKeeper clients. The settings come from the server's command-line
+         *     flags that begin with `--zk-`. Secrets are left out.
          */
         ZkSettings: {
             /**
@@ -11544,7 +11726,7 @@ export interface components {
         };
         /**
          * @description A response with the settings and contents of a ZooKeeper ensemble. A migration copies that
-         *     ensemble's data to orch.
+         *     ensemble's data to orch. An ensemble is a cluster of ZooKeeper servers.
          */
         ZkSource: {
             contents?: components["schemas"]["ZkContents"] | null;
@@ -11628,8 +11810,9 @@ export interface components {
         } | {
             /**
              * Format: int64
-             * @description The import's current `generation`. That counter increases whenever the import starts
-             *     over. The step is refused if the import has another value.
+             * @description The value that the caller last read from the import's field `generation`. That field is
+             *     a counter, which increases whenever the import starts over. The request is refused if
+             *     the counter has changed since.
              */
             generation: number;
             /** @enum {string} */
@@ -11644,8 +11827,9 @@ export interface components {
             fuzzy: boolean;
             /**
              * Format: int64
-             * @description The import's current `generation`. That counter increases whenever the import starts
-             *     over. The step is refused if the import has another value.
+             * @description The value that the caller last read from the import's field `generation`. That field is
+             *     a counter, which increases whenever the import starts over. The request is refused if
+             *     the counter has changed since.
              */
             generation: number;
             /** @enum {string} */
@@ -11655,8 +11839,9 @@ export interface components {
         } | {
             /**
              * Format: int64
-             * @description The import's current `generation`. That counter increases whenever the import starts
-             *     over. The step is refused if the import has another value.
+             * @description The value that the caller last read from the import's field `generation`. That field is
+             *     a counter, which increases whenever the import starts over. The request is refused if
+             *     the counter has changed since.
              */
             generation: number;
             /** @enum {string} */
@@ -11665,7 +11850,10 @@ export interface components {
             /** @enum {string} */
             step: "compare";
         } | {
-            /** @description The zxid that the copy's newest transaction must have, for example `0x1f`. */
+            /**
+             * @description The expected zxid of the copy's newest transaction, for example `0x1f`. The cutover
+             *     happens only if the actual zxid is the same.
+             */
             at: string;
             /**
              * Format: int64
@@ -11684,7 +11872,7 @@ export interface components {
             /** @enum {string} */
             step: "call_off";
         } | {
-            /** @description The machine that saw the ports open. */
+            /** @description The host from which the ports were tested and found open. */
             from: string;
             /** @description The address of each port, as `host:port`. */
             ports: string[];
@@ -11704,9 +11892,9 @@ export interface components {
             step: "source_settings";
         } | {
             /**
-             * @description The path at which the copied znodes are added, in the tree that orch serves to clients.
-             *     Missing parents are created. If the path is `/`, the root keeps its own data and ACL,
-             *     unless the whole copy is merged.
+             * @description The target path of the merge, in the tree that orch serves to clients. The copied znodes
+             *     are added at this path, and missing parent znodes are created. If only a subtree of the
+             *     copy is merged into `/`, the existing root znode keeps its data and ACL.
              */
             at: string;
             /**
@@ -11717,8 +11905,9 @@ export interface components {
             existing: string;
             /**
              * Format: int64
-             * @description The import's current `generation`. That counter increases whenever the import starts
-             *     over. The step is refused if the import has another value.
+             * @description The value that the caller last read from the import's field `generation`. That field is
+             *     a counter, which increases whenever the import starts over. The request is refused if
+             *     the counter has changed since.
              */
             generation?: number | null;
             /** @description The path of the subtree of the copy that is merged. */
@@ -11734,13 +11923,16 @@ export interface components {
         } | {
             /**
              * Format: int64
-             * @description The import's current `generation`. That counter increases whenever the import starts
-             *     over. The step is refused if the import has another value.
+             * @description The value that the caller last read from the import's field `generation`. That field is
+             *     a counter, which increases whenever the import starts over. The request is refused if
+             *     the counter has changed since.
              */
             generation?: number | null;
             /**
-             * @description Whether orch starts to accept ZooKeeper clients. The clients then see orch's existing
-             *     tree, not the imported copy. This can also be requested after the import was aborted.
+             * @description Whether orch accepts ZooKeeper clients after the abort. By default, orch keeps refusing
+             *     clients after a live migration is aborted. If true, clients can connect, and see the
+             *     tree that orch already had, not the imported copy. To accept clients later, send the
+             *     abort step again with this field set to true.
              */
             open?: boolean;
             /** @description The reason for aborting the import. */
@@ -11772,7 +11964,8 @@ export interface components {
             ephemerals: number;
             /**
              * Format: int64
-             * @description Number of container znodes and znodes with a TTL.
+             * @description The number of znodes that can be deleted automatically because they have one of ZooKeeper's
+             *     types container or TTL.
              */
             mortals: number;
             /**
@@ -11793,8 +11986,8 @@ export interface components {
             sessions: number;
             /**
              * Format: int64
-             * @description The number of sessions that were imported from a ZooKeeper ensemble, and whose clients have
-             *     not reconnected to orch yet.
+             * @description The number of sessions that were imported from ZooKeeper, and whose clients have not
+             *     reconnected to orch yet.
              */
             waiting_sessions?: number;
             /** @description The ID of the newest ZooKeeper transaction (zxid). */
@@ -11849,8 +12042,9 @@ export interface components {
             path: string;
         };
         /**
-         * @description A warning about orch's ZooKeeper service, in a response. An operator has to attend to either a
-         *     migration from ZooKeeper or some client sessions.
+         * @description A warning that an operator has to act on, in a response. The warning is about orch's
+         *     ZooKeeper-compatible service. It concerns either a migration from ZooKeeper to orch, or the
+         *     sessions of ZooKeeper clients.
          */
         ZkWarning: {
             /** @description The remedy. */
@@ -11858,8 +12052,9 @@ export interface components {
             /** @description The problem in words. */
             sentence: string;
             /**
-             * @description What the warning is about: `migration NAME`, or `revoked sessions` for sessions that were
-             *     ended by restoring a snapshot of the cluster's state.
+             * @description What the warning is about. `migration NAME`: the migration with this name. `revoked
+             *     sessions`: the client sessions that were ended when a snapshot of the cluster's state was
+             *     restored.
              */
             subject: string;
         };
