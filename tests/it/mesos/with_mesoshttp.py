@@ -63,7 +63,7 @@ client.on(MesosClient.OFFERS, on_offers)
 client.on(MesosClient.UPDATE, on_update)
 threading.Thread(target=client.register, daemon=True).start()
 
-for _ in range(12000):
+for _ in range(72000):
     for path in sorted(Path().glob("*.order")):
         order = json.loads(path.read_text())
         path.unlink()

@@ -87,7 +87,7 @@ impl DatabaseSite {
         let docker = self.docker(node);
         // A container may end by itself before it is killed.
         let running = format!("$({docker} ps --quiet)");
-        self.shell.wait(&format!("{docker} kill {running}; test -z \"{running}\""));
+        self.shell.wait(&format!("{docker} kill {running} || true; test -z \"{running}\""));
     }
 
     /// The path of [`SERVER`].
