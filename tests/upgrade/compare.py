@@ -22,8 +22,8 @@ TUTORIAL_QUESTIONS = """
     plan config/examples/tutorial/notes.yaml; run config/examples/tutorial/notes.yaml; logs db --tail 1
     secret ls; var ls; volume ls; volume status notes-data; volume moves
     backup ls; backup ls nightly; backup status nightly; alert ls; alert status alerts
-    project ls; project status notes; token ls; role ls; whoami; can write:job
-    node ls; node status n1; server ls; proxy status; certificate ls; ca status; version; rebalance --dry-run
+    project ls; project status notes; token ls; role ls; whoami; can write job
+    node ls; node status n1; server ls; proxy status; certificate ls; ca ls; version; rebalance --dry-run
     status missing; secret get missing; volume rm notes-data; backup run missing; scale web=many
 """
 JOB_FILE_QUESTIONS = """
@@ -94,9 +94,8 @@ def job_files(server, client, files):
 
     def orch(line):
         command = [client, *line.split(), "-o", "json"]
-        return subprocess.run(
-            command, cwd=directory, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=120
-        )
+        streams = {"stdin": subprocess.DEVNULL, "capture_output": True, "text": True}
+        return subprocess.run(command, check=False, cwd=directory, env=environment, timeout=120, **streams)
 
     def ask(origin, questions, **names):
         for at, question in enumerate(split(questions.format(**names))):

@@ -169,7 +169,6 @@ def follow(page, directory, program, environment, cleanup, ask):
     shell = Shell(bash(stdin=subprocess.PIPE, stdout=subprocess.PIPE))
     try:
         shell.follow(work)
-        check_results(shell)
         ask(shell)
         shell.follow(before_stop)
         server.send_signal(signal.SIGINT)
@@ -202,7 +201,7 @@ def run(tree, program, address, client, ask):
 
 def main(program, address, client=None):
     check_page()
-    run(ROOT, Path(program).resolve(), address, Path(client or program).resolve(), lambda _: None)
+    run(ROOT, Path(program).resolve(), address, Path(client or program).resolve(), check_results)
 
 
 if __name__ == "__main__":
