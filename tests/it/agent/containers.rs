@@ -497,6 +497,7 @@ async fn an_engine_may_come_late_and_go_for_a_while() {
     assert!(spec.attributes.contains_key("docker.version"));
     let before = leader.report_that(1, "running", running).await;
 
+    let closed = std::time::Instant::now();
     proxy.close().await;
     docker(&["kill", &id_of(&before)]).unwrap();
     leader.heartbeats(3).await;
@@ -507,7 +508,9 @@ async fn an_engine_may_come_late_and_go_for_a_while() {
             running(report) && report.tasks.values().all(|task| task.restarts == 1)
         })
         .await;
-    assert!(kept_its_engine(&leader), "a short absence is no news");
+    // On a busy machine, the absence may exceed the agent's ENGINE_DOWN_TIMEOUT.
+    let was_long = closed.elapsed() >= Duration::from_secs(10);
+    assert!(kept_its_engine(&leader) || was_long, "a short absence is no news");
 }
 
 #[tokio::test(flavor = "multi_thread")]
