@@ -150,7 +150,7 @@ def follow(page, directory, program, environment, cleanup, ask):
         cleanup.callback(end, process)
         return process
 
-    parts = re.split("## Clean up|Ctrl-C in the first terminal", page)
+    parts = re.split(r"## Clean up|Ctrl-C\s+in\s+the\s+first\s+terminal", page)
     ((start, [welcome]), *work), before_stop, after_stop = map(steps, parts)
     start = start.replace("target/debug/orch", str(program))
     # Only a terminal gets the welcome.
