@@ -146,6 +146,7 @@ fn is_movable(state: &State, now: Timestamp, id: &JobId, job: &Job) -> bool {
         && !deploys
         && state.live_of(id).count() as u32 == job.replicas()
         && state.live_of(id).all(calm)
+        && !state.live_of(id).any(|alloc| state.may_have_anonymous(alloc))
 }
 
 impl<'s> JobReplicas<'s> {
@@ -570,24 +571,6 @@ mod tests {
         let request = Command::MoveAllocs { moves: moves.iter().map(Into::into).collect() };
         world.apply(request);
         assert_eq!(propose(&world.state, world.now, 10), [], "it is on its way");
-    }
-
-    #[test]
-    fn a_replica_that_writes_to_a_host_path_stays() {
-        let mut world = World::new(&[4000, 4000]);
-        world.state_of("n1", crate::model::node::NodeState::Lost);
-        for (job, read_only) in [("writer", false), ("reader", true)] {
-            let mut spec = super::super::tests::with_data(service(job, 2, 200, 50));
-            spec.tasks[0].volumes[0].source = VolumeSource::Path("/srv/files".into());
-            spec.tasks[0].volumes[0].read_only = read_only;
-            world.submit(&spec);
-            world.place(job, 0, None).unwrap();
-            world.place(job, 1, None).unwrap();
-        }
-        world.state_of("n1", crate::model::node::NodeState::Ready);
-        settled(&mut world);
-        let moves = propose(&world.state, world.now, 10);
-        assert_eq!(moves.iter().map(|known| known.job.to_string()).collect::<Vec<_>>(), ["reader"]);
     }
 
     #[derive(Debug, Clone)]

@@ -126,6 +126,26 @@ fn the_cells_of_a_step_share_an_image_and_each_run_resolves_it_again() {
 }
 
 #[test]
+fn rebalancing_moves_no_replica_away_from_its_files() {
+    let mut cluster = Cluster::with_images("11", true);
+    cluster.silent.insert(name("n1"));
+    cluster.live_through(Millis::from_secs(60));
+    for (job, mounts) in [
+        ("anonymous", ""),
+        ("writer", "tmpfs: /data, volumes: ['/srv:/srv']"),
+        ("reader", "tmpfs: /data, volumes: ['/srv:/srv:ro']"),
+    ] {
+        cluster.run_file(&format!("{{ job: {job}, image: a, replicas: 2, {mounts} }}"));
+        assert_eq!(cluster.running(job).len(), 2, "{job}");
+    }
+    cluster.silent.clear();
+    let spec = cluster.state.node(&name("n1")).unwrap().spec.clone();
+    cluster.command(Command::RegisterNode { spec });
+    let moves = crate::planner::rebalance::propose(&cluster.state, cluster.now, 10);
+    assert_eq!(Vec::from_iter(moves.into_iter().map(|known| known.job)), [id("reader")]);
+}
+
+#[test]
 fn a_group_returns_to_its_anonymous_volumes_unless_their_node_is_lost() {
     let mut cluster = Cluster::with_images("11", true);
     let service = |name: &str, more: &str| {

@@ -17,8 +17,8 @@ use crate::view::rebalance::{RebalanceReply, RebalanceRequest};
   orch rebalance --max-moves 3      move at most 3 replicas
 
 Only jobs whose replicas are all healthy, without an active deployment, are rebalanced. A replica
-stops when its replacement is ready; replicas with named volumes or writable host paths stay with
-their data. Servers started with --rebalance-every rebalance by themselves.")]
+stops when its replacement is ready; replicas with named or anonymous volumes, or with writable host
+paths, stay with their data. Servers started with --rebalance-every rebalance by themselves.")]
 pub(crate) struct RebalanceArgs {
     /// Only show what would move
     #[arg(long)]
