@@ -6,7 +6,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream, UdpSocket};
 use std::process::{Child, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, RwLock};
 use std::time::{Duration, Instant};
 
 use hickory_proto::op::{Message, Query};
@@ -63,6 +63,8 @@ struct Traffic {
     watch: Option<Child>,
     stop: Arc<AtomicBool>,
     tally: Arc<Mutex<Tally>>,
+    /// Each call holds it for reading.
+    calls: Arc<RwLock<()>>,
     callers: Vec<std::thread::JoinHandle<()>>,
 }
 
@@ -114,27 +116,33 @@ impl Traffic {
     fn of(find: Find, watch: Option<Child>) -> Self {
         let stop: Arc<AtomicBool> = Arc::default();
         let tally: Arc<Mutex<Tally>> = Arc::default();
+        let calls: Arc<RwLock<()>> = Arc::default();
         let began = Instant::now();
         let callers = (0..CALLERS)
             .map(|first| {
                 let find = find.clone();
                 let stop = stop.clone();
                 let tally = tally.clone();
+                let calls = calls.clone();
                 std::thread::spawn(move || {
                     let mut turn = first;
                     while !stop.load(Ordering::Relaxed) {
                         turn += 1;
+                        let guard = calls.read().unwrap();
                         call(&find(), turn, began, &tally);
+                        drop(guard);
                         std::thread::sleep(PAUSE);
                     }
                 })
             })
             .collect();
-        Self { watch, stop, tally, callers }
+        Self { watch, stop, tally, calls, callers }
     }
 
-    /// What happened since the last time this was asked.
+    /// What happened since the last time this was asked. It waits for the calls that have begun,
+    /// since one to a killed host may last until its timeout.
     fn take(&self) -> Tally {
+        let _no_call = self.calls.write().unwrap();
         std::mem::take(&mut self.tally.lock().unwrap())
     }
 
@@ -143,7 +151,7 @@ impl Traffic {
     fn assert_flawless(&self, what: &str) {
         let tally = self.take();
         println!("{what}: {} calls answered", tally.answered);
-        assert!(tally.answered > 0, "{what}: no call was answered");
+        assert!(tally.answered > 0, "{what}: no call was answered: {tally:?}");
         let troubles: Vec<String> = tally.troubles.iter().map(Trouble::line).collect();
         assert!(
             tally.lost == 0 && troubles.is_empty(),
@@ -164,7 +172,7 @@ impl Traffic {
             tally.answered,
             tally.troubles.len() - sent
         );
-        assert!(tally.answered > 0 && tally.lost == 0, "{what}: {} lost", tally.lost);
+        assert!(tally.answered > 0 && tally.lost == 0, "{what}: {tally:?}");
         let others = tally.troubles.iter().filter(|t| !victims.contains(&t.allocation));
         let others: Vec<String> = others.map(Trouble::line).collect();
         assert!(others.is_empty(), "{what}: victims were {victims:?}, but: {others:#?}");
