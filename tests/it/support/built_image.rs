@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 
 use super::LoopbackAddress;
-use super::docker::{docker, require_image};
+use super::docker::{docker, is_podman, require_image};
 
 /// All its builds are removed at the end: declare it before the cluster.
 pub struct BuiltImage {
@@ -27,13 +27,18 @@ impl BuiltImage {
 
     /// With this name and `STOPSIGNAL`.
     pub fn new(name: String, signal: &str) -> Self {
-        let source = docker(&["create", require_image(), "sleep", "1000"]).unwrap();
+        let create = ["create", "--stop-signal", signal, require_image(), "sleep", "1000"];
+        let source = docker(&create).unwrap();
         Self { name, source, stop_signal: format!("STOPSIGNAL {signal}"), ids: RefCell::default() }
     }
 
     /// Gives the name to a new image with these lines of a Dockerfile; returns its ID.
     pub fn build(&self, lines: &[&str]) -> String {
-        let mut arguments = vec!["commit", "--change", &self.stop_signal];
+        let mut arguments = vec!["commit"];
+        // Docker keeps the container's signal, and before release 23 refuses this change.
+        if is_podman() {
+            arguments.extend(["--change", &self.stop_signal]);
+        }
         arguments.extend(lines.iter().flat_map(|line| ["--change", line]));
         arguments.extend([self.source.as_str(), &self.name]);
         // Podman leaves out the algorithm.
