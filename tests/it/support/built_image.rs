@@ -35,7 +35,7 @@ impl BuiltImage {
     /// Gives the name to a new image with these lines of a Dockerfile; returns its ID.
     pub fn build(&self, lines: &[&str]) -> String {
         let mut arguments = vec!["commit"];
-        // Docker keeps the container's signal, and before release 23 refuses this change.
+        // Docker keeps the container's signal, and release 20.10 refuses this change.
         if is_podman() {
             arguments.extend(["--change", &self.stop_signal]);
         }
