@@ -22,7 +22,7 @@ pub struct RebalanceRequest {
 pub struct RebalanceReply {
     /// Whether this was a dry run, in which the moves were planned but no replica was moved.
     pub dry_run: bool,
-    /// The moves, best first; empty if placement can't be improved.
+    /// The moves, best first; empty if no replica that may move has a better node.
     pub moves: Vec<MoveRow>,
 }
 

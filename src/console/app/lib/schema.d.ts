@@ -7982,7 +7982,7 @@ export interface components {
         RebalanceReply: {
             /** @description Whether this was a dry run, in which the moves were planned but no replica was moved. */
             dry_run: boolean;
-            /** @description The moves, best first; empty if placement can't be improved. */
+            /** @description The moves, best first; empty if no replica that may move has a better node. */
             moves: components["schemas"]["MoveRow"][];
         };
         /**

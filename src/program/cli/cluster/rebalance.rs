@@ -33,7 +33,7 @@ pub(crate) async fn run(args: RebalanceArgs, context: &Context) -> Outcome {
     let call = ApiCall::new(Method::POST, ["rebalance"]).without_key().json(&request)?;
     let reply: RebalanceReply = context.client.json(call).await?;
     let headers = ["REPLICA", "ID", "FROM", "TO", "WHY"];
-    let nothing = "nothing to move: placement can't be improved";
+    let nothing = "nothing to move: no replica that may move has a better node; see --help";
     context.output.rows(&reply.moves, &headers, nothing, |row| {
         vec![
             replica_name(&row.project, &row.job, row.index).into(),
