@@ -42,7 +42,14 @@ def output(*command):
     return subprocess.check_output(command, text=True)
 
 
-def make(name, paths, programs, texts, changes):
+def set_stop_signal(name, signal):
+    """For Docker 20.10, whose import refuses STOPSIGNAL. An image keeps its container's signal."""
+    container = output("docker", "create", "--stop-signal", signal, name).strip()
+    output("docker", "commit", container, name)
+    output("docker", "rm", "--volumes", container)
+
+
+def make(name, paths, programs, texts, changes, signal=None):
     """Imports busybox, paths, programs with their libraries, and texts, unless the image exists."""
     if output("docker", "images", "-q", name):
         return
@@ -52,6 +59,9 @@ def make(name, paths, programs, texts, changes):
         "etc/group": "root:x:0:\npostgres:x:999:\n",
         **texts,
     }
+    is_old = output("docker", "version", "--format", "{{.Server.Version}}").startswith("20.")
+    if signal and not is_old:
+        changes = [*changes, f"STOPSIGNAL {signal}"]
     command = ["docker", "import", *(f"--change={one}" for one in [f"LABEL {LABEL}", *changes])]
     with (
         subprocess.Popen([*command, "-", name], stdin=subprocess.PIPE) as engine,
@@ -70,6 +80,8 @@ def make(name, paths, programs, texts, changes):
             file.size, file.mode = len(text), 0o755
             archive.addfile(file, io.BytesIO(text.encode()))
     assert engine.returncode == 0, f"can't import {name}"
+    if signal and is_old:
+        set_stop_signal(name, signal)
 
 
 def postgres_home():
@@ -96,9 +108,9 @@ def postgres():
         [
             f"ENV PATH={home}/bin:/bin PGDATA=/var/lib/postgresql/data",
             "VOLUME /var/lib/postgresql/data",
-            "STOPSIGNAL SIGINT",
             'ENTRYPOINT ["/entrypoint"]',
         ],
+        signal="SIGINT",
     )
 
 
