@@ -310,6 +310,7 @@ kill_task() {
 
 start_framework() {
   python it/mesos/with_mesoshttp.py "$(all_servers 5050)" '' 2>framework.log
+  framework=$!
   launch_task first
 }
 
@@ -355,6 +356,8 @@ finish_workloads() {
   check_tasks
   replace_tasks_with_volumes
   kill_task first
+  # It would subscribe again to a restored cluster, also after a purge.
+  end TERM "$framework"
   # The control group of a process would outlive the namespaces.
   expect orch stop process switch default/mesoshttp --purge --wait
 }
