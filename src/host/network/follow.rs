@@ -55,6 +55,7 @@ pub fn follow(
     Box::pin(async move {
         let mut backoff = Backoff::new(RETRY_DELAY_MIN, RETRY_DELAY_MAX);
         let mut save_at: Option<Instant> = None;
+        let mut is_first_stream = true;
         loop {
             let mut servers = source.servers.borrow().clone();
             let known = services.read().servers.clone();
@@ -79,8 +80,8 @@ pub fn follow(
                     save(&source, &services).await;
                 }
                 backoff.reset_after(began.elapsed());
-                // The saved copy has no addresses of host names, and no stream may begin for long.
-                if has_new_hosts(&services) {
+                // The saved addresses of host names may be old, and no stream may begin for long.
+                if std::mem::take(&mut is_first_stream) || has_new_hosts(&services) {
                     stop.run_until_cancelled(look_up(&services)).await;
                 }
             }
@@ -164,7 +165,7 @@ fn recovery_of(services: &Services, cluster_id: u64) -> u64 {
 fn has_new_hosts(services: &Services) -> bool {
     let named = services.named_hosts();
     let known = services.read();
-    named.iter().any(|host| !known.lookup_attempted(host))
+    named.iter().any(|host| known.needs_lookup(host))
 }
 
 /// Resolves the hosts that are known by name: agents of earlier releases report no address.

@@ -55,14 +55,14 @@ impl ServiceCatalog {
         })
     }
 
-    /// Whether an address leads to a published port, which is open at all addresses of its node.
+    /// Whether an address may lead to a published port, which is open at all addresses of its node.
     fn leads_to(&self, to: SocketAddr, port: &v1::ProtectedPort) -> bool {
         if port.number != u32::from(to.port()) {
             return false;
         }
         let ip = to.ip().to_canonical();
         let node = self.addresses(&port.host);
-        if node.contains(&ip) {
+        if node.contains(&ip) || self.needs_lookup(&port.host) {
             return true;
         }
         let own = own_addresses();
@@ -144,6 +144,23 @@ mod tests {
             assert!(services.filter_for("bank", "web", None).allows(to));
             assert!(services.filter_for("blog", "web", "bank/db".parse().ok()).allows(to));
         }
+    }
+
+    #[test]
+    fn a_protected_port_is_closed_everywhere_until_its_host_is_looked_up() {
+        let ports = vec![v1::ProtectedPort { host: "n1".into(), number: 8000 }];
+        let protected = Some(v1::ProtectedAddresses { ports, ..Default::default() });
+        let db = v1::Service { project: "bank".into(), protected, ..Default::default() };
+        let services = Services::default();
+        services.apply(v1::Services { services: vec![db], ..Default::default() });
+        let filter = services.filter_for("blog", "web", None);
+        let allows = |to: &str| filter.allows(to.parse().unwrap());
+        assert!(!allows("203.0.113.7:8000"));
+        assert!(allows("203.0.113.7:8001"));
+
+        services.set_addresses([("n1".into(), vec![Ipv4Addr::new(203, 0, 113, 7).into()])].into());
+        assert!(!allows("203.0.113.7:8000"));
+        assert!(allows("203.0.113.2:8000"));
     }
 
     #[test]

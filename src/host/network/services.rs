@@ -134,9 +134,9 @@ impl ServiceCatalog {
         }
     }
 
-    /// Whether a lookup of this host name was attempted, successfully or not.
-    pub(crate) fn lookup_attempted(&self, host: &str) -> bool {
-        self.hosts.contains_key(host)
+    /// Whether this is a host name that was never looked up, successfully or not.
+    pub(crate) fn needs_lookup(&self, host: &str) -> bool {
+        is_host_name(host) && !self.hosts.contains_key(host)
     }
 
     fn remove(&mut self, project: &str, job: &str) {
@@ -200,9 +200,12 @@ impl ServiceCatalog {
             self.all_services().filter_map(|(_, _, service)| service.protected.as_ref());
         let hosts =
             hosts.chain(protected.flat_map(|all| &all.ports).map(|port| port.host.as_str()));
-        let by_name = hosts.filter(|host| !host.is_empty() && host.parse::<IpAddr>().is_err());
-        by_name.map(str::to_owned).collect()
+        hosts.filter(|host| is_host_name(host)).map(str::to_owned).collect()
     }
+}
+
+fn is_host_name(host: &str) -> bool {
+    !host.is_empty() && host.parse::<IpAddr>().is_err()
 }
 
 /// A name as Mesos-DNS made one label of it (RFC 1123): `web-shop` for `web.shop`.
@@ -438,6 +441,11 @@ impl Services {
             if message.saved_format != SAVED_FORMAT {
                 message.position = 0;
             }
+            let parse = |saved: &v1::HostAddresses| {
+                let addresses = saved.addresses.iter().filter_map(|address| address.parse().ok());
+                (saved.host.clone(), addresses.collect())
+            };
+            self.set_addresses(message.saved_addresses.iter().map(parse).collect());
             self.apply(message);
         }
     }
@@ -457,6 +465,10 @@ impl Services {
         for (project, jobs) in &known.services {
             services.extend(jobs.iter().map(|(job, service)| service.as_message(project, job)));
         }
+        let saved = |(host, addresses): (&String, &Vec<IpAddr>)| v1::HostAddresses {
+            host: host.clone(),
+            addresses: addresses.iter().map(IpAddr::to_string).collect(),
+        };
         v1::Services {
             all: true,
             more: false,
@@ -468,6 +480,7 @@ impl Services {
             leader: known.leader.clone(),
             servers: known.servers.clone(),
             saved_format: SAVED_FORMAT,
+            saved_addresses: known.hosts.iter().map(saved).collect(),
         }
     }
 }
@@ -559,6 +572,23 @@ mod tests {
         assert_eq!((next.len(), next.read().position), (1, 6));
         next.apply(list(false));
         assert_eq!((next.len(), next.read().position), (0, 9));
+    }
+
+    #[test]
+    fn the_next_process_has_the_addresses_of_host_names() {
+        let services = Services::default();
+        let all = vec![service("web", "n1", ""), service("db", "n2", "")];
+        services.apply(v1::Services { all: true, services: all, ..Default::default() });
+        let found: Vec<IpAddr> = ["fd00::1", "10.0.0.1"].map(|ip| ip.parse().unwrap()).into();
+        services.set_addresses([("n1".into(), found.clone()), ("n2".into(), Vec::new())].into());
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("services");
+        services.save(&path).unwrap();
+
+        let next = Services::default();
+        next.load(&path);
+        assert_eq!(next.read().addresses("n1"), found);
+        assert!(next.read().addresses("n2").is_empty());
     }
 
     #[test]

@@ -225,6 +225,7 @@ fn changes(
     let Some(services) = services else { return all_services(state, leader) };
     vec![v1::Services {
         saved_format: 0,
+        saved_addresses: Vec::new(),
         all: false,
         more: false,
         services,
