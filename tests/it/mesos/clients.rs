@@ -120,14 +120,15 @@ fn three_servers(runtime: &str) -> Cluster {
 
 fn run_through_failures(cluster: &mut Cluster, drivers: &mut [Driver]) {
     let first = ["ends-in-election", "ends-in-restart", "killed"];
+    // pymesos finds no master if it starts before the znode's parent exists.
+    let mut servers = cluster.servers();
+    let (leader, old_znode) = assert_all_name_the_leader(cluster, &servers);
     for driver in &mut *drivers {
         for name in first {
             driver.launch(name);
         }
         driver.start();
     }
-    let mut servers = cluster.servers();
-    let (leader, old_znode) = assert_all_name_the_leader(cluster, &servers);
     for driver in &mut *drivers {
         for name in first {
             driver.wait_for(name, "TASK_RUNNING");
