@@ -180,6 +180,16 @@ async fn look_up(services: &Services) {
         hosts.insert(host, found);
     }
     services.set_addresses(hosts);
+    let named = services.named_hosts();
+    let known = services.read();
+    let unresolved: Vec<_> = named.iter().filter(|host| known.is_unresolved(host)).collect();
+    if let Some(first) = unresolved.first() {
+        tracing::warn!(
+            count = unresolved.len(),
+            %first,
+            "can't resolve the host names of some nodes or servers; add them to DNS or /etc/hosts"
+        );
+    }
 }
 
 async fn save(source: &ServiceSource, services: &Services) {

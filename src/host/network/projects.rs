@@ -62,7 +62,7 @@ impl ServiceCatalog {
         }
         let ip = to.ip().to_canonical();
         let node = self.addresses(&port.host);
-        if node.contains(&ip) || self.needs_lookup(&port.host) {
+        if node.contains(&ip) || self.is_unresolved(&port.host) {
             return true;
         }
         let own = own_addresses();
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_protected_port_is_closed_everywhere_until_its_host_is_looked_up() {
+    fn a_protected_port_is_closed_everywhere_while_its_host_has_no_known_address() {
         let ports = vec![v1::ProtectedPort { host: "n1".into(), number: 8000 }];
         let protected = Some(v1::ProtectedAddresses { ports, ..Default::default() });
         let db = v1::Service { project: "bank".into(), protected, ..Default::default() };
@@ -155,6 +155,11 @@ mod tests {
         services.apply(v1::Services { services: vec![db], ..Default::default() });
         let filter = services.filter_for("blog", "web", None);
         let allows = |to: &str| filter.allows(to.parse().unwrap());
+        assert!(!allows("203.0.113.7:8000"));
+        assert!(allows("203.0.113.7:8001"));
+
+        // What a failed lookup leaves.
+        services.set_addresses([("n1".into(), Vec::new())].into());
         assert!(!allows("203.0.113.7:8000"));
         assert!(allows("203.0.113.7:8001"));
 

@@ -139,6 +139,11 @@ impl ServiceCatalog {
         is_host_name(host) && !self.hosts.contains_key(host)
     }
 
+    /// Whether this is a host name with no known address: it was not looked up yet, or not found.
+    pub(crate) fn is_unresolved(&self, host: &str) -> bool {
+        is_host_name(host) && self.hosts.get(host).is_none_or(Vec::is_empty)
+    }
+
     fn remove(&mut self, project: &str, job: &str) {
         let Some(jobs) = self.services.get_mut(project) else { return };
         let removed = jobs.remove(job);
