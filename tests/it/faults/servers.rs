@@ -411,9 +411,7 @@ impl Servers {
         let member = &self.members[at];
         let disk = member.disk.as_ref().expect("a small disk");
         if full {
-            let stat = rustix::fs::statvfs(member.data.parent().unwrap()).unwrap();
-            let used = (stat.f_blocks - stat.f_bfree) * stat.f_frsize;
-            disk.resize(&(used + FULL).to_string());
+            disk.leave_free(FULL);
         } else {
             disk.resize(self.setup.disk.expect("a size"));
         }
