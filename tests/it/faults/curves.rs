@@ -3,8 +3,9 @@
 //! A quantity grows if a straight line through the second half of its curve (least squares; the
 //! first half is for caches to fill) rises over that half by more than a tenth of the half's mean,
 //! *and* by more than a floor of the quantity's own, *and* by more than the curve's scatter around
-//! the line: what saws up and down without end is flat. No crate draws a line of blocks in less
-//! than the dozen lines it takes here.
+//! the line: what saws up and down without end is flat. The line also has to end above all that
+//! processes of the same kind had in the first half, because a server that restarts or becomes the
+//! leader rises to a level that is no leak.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -86,8 +87,25 @@ impl Curves {
 
     /// Names of what grows.
     pub fn growing(&self) -> Vec<String> {
-        let growing = self.curves.iter().filter(|((_, quantity), points)| grows(*quantity, points));
-        growing.map(|((process, quantity), _)| format!("{process}: {}", quantity.name())).collect()
+        let growing = self.curves.keys().filter(|(process, what)| self.is_growing(process, *what));
+        growing.map(|(process, quantity)| format!("{process}: {}", quantity.name())).collect()
+    }
+
+    fn is_growing(&self, process: &str, quantity: Quantity) -> bool {
+        let points = &self.curves[&(process.to_owned(), quantity)];
+        let end = line(second_half(points)).map_or(0.0, |line| line.mean + line.rise / 2.0);
+        grows(quantity, points) && end > self.early_peak(process, quantity)
+    }
+
+    /// The highest value in the first half of all processes of this kind: `s1`, `s2`… for `s1`.
+    fn early_peak(&self, process: &str, quantity: Quantity) -> f64 {
+        let kind = process.trim_end_matches(char::is_numeric);
+        self.curves
+            .iter()
+            .filter(|((name, what), _)| name.starts_with(kind) && *what == quantity)
+            .flat_map(|(_, points)| &points[..points.len() - second_half(points).len()])
+            .map(|(_, value)| *value)
+            .fold(0.0, f64::max)
     }
 
     /// A table with pictures.
@@ -106,7 +124,7 @@ impl Curves {
             let rise = line(second_half(points)).map_or(0.0, |line| line.rise);
             let verdict = match quantity.floor() {
                 None => "-",
-                Some(_) if grows(*quantity, points) => "GROWING",
+                Some(_) if self.is_growing(process, *quantity) => "GROWING",
                 Some(_) => "flat",
             };
             let name = match unit {
@@ -200,6 +218,22 @@ mod tests {
         assert!(grows(&curve(leaking_saw)), "a saw that climbs");
         assert!(!grows(&curve(|at| (500.0 - at) * MIB)), "down");
         assert!(!grows(&[(0.0, 1.0), (5.0, 900.0 * MIB)]), "too few points");
+    }
+
+    #[test]
+    fn a_new_leader_may_have_as_much_as_the_old_one_had() {
+        let growing = |at_the_end: f64| {
+            let mut curves = Curves::default();
+            for (seconds, at) in curve(|at| at) {
+                let (old, new) = if at < 300.0 { (65.0, 45.0) } else { (45.0, at_the_end) };
+                curves.note("s1", Quantity::Descriptors, seconds, old);
+                curves.note("s2", Quantity::Descriptors, seconds, new);
+                curves.note("n1", Quantity::Descriptors, seconds, 500.0);
+            }
+            curves.growing()
+        };
+        assert!(growing(65.0).is_empty());
+        assert_eq!(growing(90.0), ["s2: descriptors"]);
     }
 
     #[test]

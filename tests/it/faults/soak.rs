@@ -148,10 +148,15 @@ impl Report {
         println!("faults: {} ({})", kinds.len(), each.join(", "));
         println!("clients, in {} epochs: {:?}", self.epochs, self.counts);
         let verdict = |fine: bool| if fine { "yes" } else { "NO" };
-        let fine = self.problems.is_empty() && self.ended;
+        let is_fine = self.problems.is_empty();
+        let is_unknown = is_fine && !self.ended;
         println!(
             "linearizable, no acknowledged write lost, same state everywhere: {}",
-            verdict(fine)
+            if is_unknown {
+                "unknown, since the test failed; see soak.log"
+            } else {
+                verdict(is_fine)
+            }
         );
         let growing = curves.growing();
         println!("curves flat: {}", verdict(growing.is_empty()));
