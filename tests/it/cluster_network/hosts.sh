@@ -48,6 +48,8 @@ show_hosts() {
   done
   tail -n 3 ./*-engine.log
   tail -n 20 s?.log ./*-agent.log
+  # The emulated host of scripts/machine.sh.
+  [ -z "${machine:-}" ] || { on 'uptime; ps -eo stat,etime,args; journalctl -n 40 -u "orch*"' && echo "${printed:-}"; }
 }
 
 # run_phases FUNCTION… : stops at the first that fails, and shows the state of all hosts.
