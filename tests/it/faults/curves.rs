@@ -3,9 +3,9 @@
 //! A quantity grows if a straight line through the second half of its curve (least squares; the
 //! first half is for caches to fill) rises over that half by more than a tenth of the half's mean,
 //! *and* by more than a floor of the quantity's own, *and* by more than the curve's scatter around
-//! the line: what saws up and down without end is flat. The line also has to end above all that
-//! processes of the same kind had in the first half, because a server that restarts or becomes the
-//! leader rises to a level that is no leak.
+//! the line: what saws up and down without end is flat. The curve also has to exceed, by that
+//! floor, all that processes of the same kind had in the first half, because a server that restarts
+//! or becomes the leader rises to a level that is no leak.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -93,8 +93,9 @@ impl Curves {
 
     fn is_growing(&self, process: &str, quantity: Quantity) -> bool {
         let points = &self.curves[&(process.to_owned(), quantity)];
-        let end = line(second_half(points)).map_or(0.0, |line| line.mean + line.rise / 2.0);
-        grows(quantity, points) && end > self.early_peak(process, quantity)
+        let Some(floor) = quantity.floor() else { return false };
+        let limit = self.early_peak(process, quantity) + floor;
+        grows(quantity, points) && points.iter().any(|(_, value)| *value > limit)
     }
 
     /// The highest value in the first half of all processes of this kind: `s1`, `s2`… for `s1`.
