@@ -243,7 +243,7 @@ BENCHMARKS = {
     "mesos": Benchmark("orch bench mesos"),
     "limits": Benchmark("orch bench limits --runs 1"),
     "proxy": Benchmark(
-        "orch bench proxy --run 3s --runs 3", packages="haproxy nginx-light wrk nghttp2-client"
+        "orch bench proxy --run 3s --runs 3", packages="haproxy nginx wrk nghttp2-client"
     ),
     "topic": Benchmark("orch bench topic --messages 100000 --runs 3", packages="nats-server"),
     "network": Benchmark("orch bench network --run 2s --runs 3", network, "wireguard-go"),
