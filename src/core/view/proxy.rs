@@ -12,8 +12,8 @@ use super::time::Time;
 pub struct ProxyRow {
     /// The proxy's name.
     pub name: String,
-    /// The address of the proxy: either the proxy's host, or the address on which the proxy
-    /// listens.
+    /// The IP address on which the proxy listens. If the proxy listens on all addresses, this is
+    /// the name of its host instead.
     pub address: String,
     /// The version of orch that the proxy runs.
     pub version: String,
@@ -46,9 +46,8 @@ pub struct ProxyList {
     /// not told the servers that it is shutting down.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost: Vec<String>,
-    /// Warnings about missing status reports. A proxy can itself be run as an orch job. Each
-    /// warning is about such a proxy, from which the responding server has no status report. Each
-    /// warning includes a remedy.
+    /// Warnings about proxies that are not in `items`, because the responding server gets no status
+    /// reports from them. Such a proxy may miss changes of jobs. Each warning includes a remedy.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }

@@ -501,9 +501,9 @@ pub struct WriteVariable {
     /// Whether to lock the variable. Projects and jobs that inherit a locked variable can't
     /// override the variable's value [default: the lock stays as it is].
     pub lock: Option<bool>,
-    /// Changing a variable can start deployments of the jobs that use the variable. Set this to
-    /// true if you need the complete list of those deployments. If the list is not complete yet,
-    /// the variable is still changed, but the response is HTTP 503. Then retry the request.
+    /// Whether the response must list all deployments that the change starts for jobs that use the
+    /// variable. If true, you get HTTP 503 until orch has created all those jobs' new versions. The
+    /// variable is changed even then; repeat the request to get the list.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub deployments: bool,
 }
@@ -546,9 +546,9 @@ pub struct RollbackVariable {
     /// The number of the revision to which the variable's value is reset [default: the revision
     /// before the latest].
     pub to: Option<u64>,
-    /// Changing a variable can start deployments of the jobs that use the variable. Set this to
-    /// true if you need the complete list of those deployments. If the list is not complete yet,
-    /// the variable is still changed, but the response is HTTP 503. Then retry the request.
+    /// Whether the response must list all deployments that the change starts for jobs that use the
+    /// variable. If true, you get HTTP 503 until orch has created all those jobs' new versions. The
+    /// variable is changed even then; repeat the request to get the list.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub deployments: bool,
 }
@@ -773,8 +773,8 @@ pub struct WatchZk {
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ZkRowsQuery {
-    /// Pass the value of `generation` from the import's status. That value is a counter, which
-    /// increases whenever the import starts over.
+    /// Pass `generation` from the import's status. It increases whenever the import starts over, so
+    /// that orch can refuse uploads that belong to an earlier attempt.
     pub generation: u64,
     /// The number of the first chunk in the body.
     #[serde(default)]
@@ -786,8 +786,8 @@ pub struct ZkRowsQuery {
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ZkTransactionsQuery {
-    /// Pass the value of `generation` from the import's status. That value is a counter, which
-    /// increases whenever the import starts over.
+    /// Pass `generation` from the import's status. It increases whenever the import starts over, so
+    /// that orch can refuse uploads that belong to an earlier attempt.
     pub generation: u64,
     /// The ID (zxid) of the last ZooKeeper transaction that was already applied to the copied tree,
     /// for example `0x1f`. The request's body has the transactions after that one.

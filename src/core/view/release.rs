@@ -37,11 +37,9 @@ pub struct ReleaseRequest {
     /// a job's image has changed, the job's replicas are replaced.
     #[serde(default)]
     pub pull: bool,
-    /// Pins images to exact digests. This is for images that you have pushed to the cluster before
-    /// this request. Each key is an image name. Each value maps a platform to the digest that your
-    /// push returned. The jobs then use your image, even if someone has since pushed another image
-    /// under the same name. A pushed image belongs to a project, and is pinned only for that
-    /// project's jobs.
+    /// The digests of images that you have pushed to the cluster, as `{IMAGE: {PLATFORM: DIGEST}}`.
+    /// The jobs then use exactly these images, even if someone has since pushed others under the
+    /// same names. A digest applies only to the jobs of the project to which the image was pushed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub pushed: BTreeMap<String, BTreeMap<String, String>>,
     /// Makes the request conditional: it succeeds only if the job's current version is this number.
@@ -146,9 +144,9 @@ pub struct ReleaseRow {
     /// release, or if the cluster no longer keeps it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undo_state: Option<ReleaseState>,
-    /// The reason why the cluster could not undo something. There are two cases. In the first, this
-    /// release has failed, and its automatic undo (the option `atomic`) was refused. In the second,
-    /// this release is itself an undo, and one job could not return to its earlier definition.
+    /// If this release has failed and has the option `atomic`: the reason why the cluster could not
+    /// undo it automatically. If this release is itself an undo: the reason why one of its jobs
+    /// could not return to its earlier definition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undo_refusal: Option<String>,
     /// The jobs whose progress the release tracks. The list has every job that the release changed.
@@ -190,18 +188,18 @@ pub struct ReleaseJobRow {
     /// new or stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<u64>,
-    /// The job version that this release deploys. A release can deploy a definition that the job
-    /// has had before, because the job is unchanged or because the release is an undo. The value is
-    /// then the number of the version that introduced that definition.
+    /// The job version that this release deploys. If the job is unchanged or the release is an
+    /// undo, this is the older version whose definition is reused. For example, if an undo creates
+    /// version 5 as a copy of version 3, the value is 3.
     pub after: u64,
     /// The job's current version; absent if it was deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
     /// The progress of the job's deployment in this release.
     pub state: ReleaseJobState,
-    /// Whether the undo of this job is postponed. An undo can move load balancer routes from this
-    /// job back to another job. Until that other job is running successfully, this job keeps its
-    /// current version and continues to serve the routes.
+    /// Whether this job's return to its earlier version is postponed, in a release that is an undo.
+    /// That happens if the undo moves load balancer routes from this job back to another job. This
+    /// job keeps its current version and serves the routes until the other job is up.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deferred: bool,
     /// The number of healthy replicas that run the definition that the release submitted.
@@ -256,8 +254,8 @@ open_enum! {
     /// The progress of stopping a job as part of a release. A release is a submission of several
     /// jobs as one unit, and can also stop jobs. `pending`: the job will stop when the release's
     /// other jobs are up. `stopped`: the release has stopped the job. `left_undone`: the release
-    /// has ended without stopping the job. `cancelled`: the release no longer needs to stop the
-    /// job. Someone has submitted the job again, stopped the job separately, or undone the release.
+    /// has ended without stopping the job. `cancelled`: the release will not stop the job, because
+    /// someone has submitted the job again, stopped it separately, or undone the release.
     RemovalState {
         Pending = "pending",
         Stopped = "stopped",

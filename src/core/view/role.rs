@@ -15,7 +15,8 @@ use crate::model::issuer::{AuthMethod, Issuer};
 pub struct RoleRow {
     /// The role's name.
     pub name: String,
-    /// Whether the role is one of the four predefined roles that every cluster has.
+    /// Whether the role is one of those that every cluster has: `viewer`, `operator`, `developer`
+    /// and `admin`.
     pub built_in: bool,
     /// The permissions of the role, for example `write:job:web-*`.
     pub rules: Vec<String>,
@@ -73,9 +74,9 @@ pub struct IssuerSettings {
     /// The scopes that a login asks for beside `openid` [default: email, profile].
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub scopes: Vec<String>,
-    /// The required value of the claim `aud`, for programs such as CI jobs. Such a program does not
-    /// log in, but authenticates to the API with a JWT from this issuer. If this setting is absent,
-    /// the API does not accept such JWTs.
+    /// Lets programs such as CI jobs call the API with a JWT from this issuer, instead of logging
+    /// in. The JWT's claim `aud` must have this value. If this setting is absent, the API does not
+    /// accept such JWTs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub audience: Option<String>,
     /// The claim with the user's name [default: sub].

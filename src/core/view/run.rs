@@ -39,15 +39,14 @@ pub struct RunRow {
     /// reason has no code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
-    /// A shorter form of the field `message`, which explains the current state. `message` may end
-    /// by suggesting a command that continues the run. This field has the same text without that
-    /// suggestion. Absent if `message` suggests no command.
+    /// If the field `message` ends by suggesting a command that continues the run, this is the same
+    /// text without that suggestion. Otherwise absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
-    /// What started the run: `hand` (a manual request), `schedule`, `webhook`, `run` (another run),
-    /// `variable` (a variable was written), `push` (a Git commit), `backfill` (a request to catch
-    /// up on past scheduled times), `completed` (another job has succeeded), `failed` (another job
-    /// has failed), or `deployed` (another job was deployed).
+    /// What started the run: `hand` (a manual request), `schedule`, `webhook`, `run` (a step of
+    /// another run), `variable` (a variable was written), `push` (a Git commit), `backfill` (a
+    /// request to catch up on past scheduled times), `completed` (another job has succeeded),
+    /// `failed` (another job has failed), or `deployed` (another job was deployed).
     pub trigger: String,
     /// The ID of the Git commit that the run is for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -62,7 +61,7 @@ pub struct RunRow {
     pub steps_ended: u32,
     /// The time when the run was created.
     pub created_at: Time,
-    /// The time when the run's first step was allowed to start.
+    /// The time when the run began. It is later than `created_at` if the run was queued first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started_at: Option<Time>,
     /// The time when the run ended.
@@ -136,9 +135,8 @@ pub struct StepRow {
     /// reason has no code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
-    /// A shorter form of the field `message`, which explains the current state. `message` may end
-    /// by suggesting a command that continues the run. This field has the same text without that
-    /// suggestion. Absent if `message` suggests no command.
+    /// If the field `message` ends by suggesting a command that continues the run, this is the same
+    /// text without that suggestion. Otherwise absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
     /// A command that the user can enter to let the step continue, if orch suggests one.
@@ -150,9 +148,9 @@ pub struct StepRow {
     pub last_failure: Option<String>,
     /// The names of the steps that this step depends on.
     pub needs: Vec<String>,
-    /// The values that you must supply when you approve this step or send it a signal through the
-    /// API. Each key is the name of a value, and maps to the value's type. This applies only to
-    /// steps that wait for an approval or a signal.
+    /// For a step that waits for an approval or for a signal (an API request that lets it
+    /// continue): the values that you must send with the approval or signal. Each key is the name
+    /// of a value, and maps to the value's type.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub answers: BTreeMap<String, String>,
     /// The number of the step's cells; 1 without a matrix.
@@ -253,9 +251,8 @@ pub struct CellRow {
     /// reason has no code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
-    /// A shorter form of the field `message`, which explains the current state. `message` may end
-    /// by suggesting a command that continues the run. This field has the same text without that
-    /// suggestion. Absent if `message` suggests no command.
+    /// If the field `message` ends by suggesting a command that continues the run, this is the same
+    /// text without that suggestion. Otherwise absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
     /// The question that the cell's running task has asked. The task waits for the answer.
@@ -273,8 +270,8 @@ pub struct CellRow {
     /// Present only if the job file turns on caching for the step, with the key `cache`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cache: Option<CacheStatus>,
-    /// A step can start another job or workflow. This field then names the version of that job, or
-    /// the run of that workflow. Present only while the cell is running.
+    /// The job version or workflow run that this cell has started, for example `shop/web version 3`
+    /// or `shop/report.12`. Present only for a step of the kind `job`, while the cell is running.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,
     /// The cell's outputs, for later steps.
@@ -319,8 +316,7 @@ pub struct LedgerRow {
     /// message has no code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
-    /// The SHA-256 digest that is calculated over two inputs: the previous entry's hash, and this
-    /// entry.
+    /// The SHA-256 digest of the previous entry's hash together with this entry's contents.
     pub hash: String,
 }
 

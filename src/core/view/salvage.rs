@@ -69,8 +69,8 @@ pub struct RecoveryReport {
 /// stopped server.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct CompletedRecovery {
-    /// The number at which the recovered cluster's Raft log continues. The cluster uses this one
-    /// number both as the log index and as the Raft term (the election counter).
+    /// The index at which the recovered cluster's Raft log continues. The Raft term (the election
+    /// counter) is set to the same number.
     pub number: u64,
     /// The directory that keeps the server's Raft log and snapshots from before the recovery.
     pub kept_in: String,

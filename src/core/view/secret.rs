@@ -90,9 +90,9 @@ pub struct OfSecret {
 pub struct WriteSecret {
     /// The secret's project [default: default].
     pub project: Option<String>,
-    /// Changing a secret can start deployments of the jobs that use the secret. Set this to true if
-    /// you need the complete list of those deployments. If the list is not complete yet, the secret
-    /// is still written, but the response is HTTP 503. Then retry the request.
+    /// Whether the response must list all deployments that the change starts for jobs that use the
+    /// secret. If true, you get HTTP 503 until orch has created all those jobs' new versions. The
+    /// secret is written even then; repeat the request to get the list.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub deployments: bool,
 }

@@ -34,9 +34,9 @@ pub struct ServerRow {
     pub reachable: bool,
     /// The server's version; absent if it is unreachable.
     pub version: Option<String>,
-    /// The newest storage format that this server supports. The format in which servers store the
-    /// cluster's state has a version number, such as 5 for orch 0.5. The cluster uses the newest
-    /// format that all servers support. Absent if the server is unreachable.
+    /// The version number of the newest format in which this server can store the cluster's state,
+    /// such as 5 for orch 0.5. The cluster uses the newest format that all servers support. Absent
+    /// if the server is unreachable.
     #[serde(default)]
     pub format: Option<u32>,
     /// The address at which the server serves ZooKeeper clients without TLS, as `host:port`. Absent
@@ -96,14 +96,14 @@ pub struct TimeStatus {
     pub warnings: Vec<TimeWarning>,
 }
 
-/// A warning in the cluster's status. The warning is about a wrong clock, except in one case. It
-/// can also say that the cluster does not have the expected number of servers. The server flag
-/// `--expect` sets that number.
+/// A warning in the cluster's status. Most of these warnings are about wrong clocks. Others say
+/// that the number of voting servers differs from the server flag `--expect`, or that custom roles
+/// lack permissions that a newer version of orch has introduced.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TimeWarning {
-    /// What the warning is about: `cluster time` (the common clock that the leader keeps), `clocks`
-    /// (the clocks of the servers), `authority` (the cluster's certificate authority) or `servers`
-    /// (the number of servers).
+    /// What the warning is about: `cluster time` (the common clock that the leader keeps),
+    /// `time jump` (a jump of that clock), `clocks` (the servers' own clocks), `authority` (the
+    /// cluster's certificate authority), `servers` (their number) or `roles` (custom roles).
     pub subject: String,
     /// The problem in words.
     pub sentence: String,
@@ -178,10 +178,9 @@ pub struct RestoreReply {
     /// since such a change ends all sessions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zk_sessions_kept: Option<u64>,
-    /// orch can act as a ZooKeeper server. This field counts the sessions of ZooKeeper clients that
-    /// the restore has made invalid. Such a client may not know that yet, and may still rely on its
-    /// locks. So orch gives those locks to nobody else until the client reconnects, or until its
-    /// session timeout has passed.
+    /// orch can act as a ZooKeeper server. This is the number of ZooKeeper clients that may not
+    /// know yet that the restore has ended their sessions and taken their locks. No other client
+    /// gets such a lock until its old holder reconnects, or the old session times out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zk_sessions_revoked: Option<u64>,
     /// Warnings about existing topics (message queues) that were not restored. The snapshot has

@@ -95,10 +95,9 @@ pub struct SyncSource {
     /// or over a third of all the source's objects.
     #[serde(default)]
     pub prune: bool,
-    /// Whether to apply a commit that would give jobs new, empty volumes; by default, orch refuses
-    /// it. This happens if the commit renames a directory with a Compose file, and the source
-    /// deploys each such directory as its own application (the setting `separate`). The directory's
-    /// name is then part of each volume's name.
+    /// Whether to apply a commit that gives jobs new, empty volumes in place of their data. By
+    /// default, a source with the setting `separate` refuses such a commit. An example is a commit
+    /// that renames a Compose file's directory, and so changes the volumes' names.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accept_empty: bool,
 }
@@ -128,10 +127,9 @@ pub struct RollbackSource {
     /// or over a third of all the source's objects.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub prune: bool,
-    /// Whether to apply a commit that would give jobs new, empty volumes; by default, orch refuses
-    /// it. This happens if the commit renames a directory with a Compose file, and the source
-    /// deploys each such directory as its own application (the setting `separate`). The directory's
-    /// name is then part of each volume's name.
+    /// Whether to apply a commit that gives jobs new, empty volumes in place of their data. By
+    /// default, a source with the setting `separate` refuses such a commit. An example is a commit
+    /// that renames a Compose file's directory, and so changes the volumes' names.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accept_empty: bool,
 }
@@ -207,15 +205,15 @@ pub struct SourceRow {
 
 open_enum! {
     /// The state of a source or of a preview, in a response. A source is a Git repository from
-    /// which orch deploys. A preview is a temporary deployment of one branch. `out_of_sync`: the
-    /// source does not deploy yet. It waits for a manual request, or for another source that must
-    /// deploy each commit first. `drifted`: something was changed by hand. `reverted`: a job's
-    /// deployment was undone. `held`: the source stays at an older commit after a rollback.
-    /// `blocked`: a confirmation is needed to remove objects that the repository no longer defines.
-    /// `unreachable`: requests to the Git server fail, or the branch or tag does not exist. The
-    /// following three states apply only to previews. `waiting`: the preview is yet to be created.
-    /// `refused`: the preview could not be created. `ended`: the preview has expired or was
-    /// deleted.
+    /// which orch deploys. A preview is a temporary deployment of one branch. `out_of_sync`: a
+    /// commit is not applied yet, because the source syncs only on request, or because another
+    /// source (such as staging) must deploy the commit first. `drifted`: something was changed by
+    /// hand. `reverted`: a job's deployment was undone. `held`: the source stays at an older commit
+    /// after a rollback. `blocked`: a confirmation is needed to remove objects that the repository
+    /// no longer defines. `unreachable`: requests to the Git server fail, or the branch or tag does
+    /// not exist. The following three states apply only to previews. `waiting`: the preview is yet
+    /// to be created. `refused`: the preview could not be created. `ended`: the preview has expired
+    /// or was deleted.
     SourceRowState {
         Pending = "pending",
         Syncing = "syncing",
@@ -248,9 +246,9 @@ pub struct SourceStatus {
     /// The caller that last wrote the source's settings. The source never has more permissions than
     /// this caller had.
     pub put_by: String,
-    /// A warning that the source's settings were last saved by a caller who has since lost access,
-    /// for example because a token was revoked. Someone who is responsible for the source has to
-    /// save the settings again. Absent if orch has suspended the source for this reason.
+    /// A warning that the caller who last saved the source's settings has since lost access, for
+    /// example by a revoked token. Someone responsible for the source must save them again. Present
+    /// only if an older version of orch saved them; otherwise orch suspends the source.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub put_by_warning: Option<String>,
     /// The access roles that the source has, such as `developer`. These roles decide what the
@@ -400,7 +398,8 @@ pub struct SyncRow {
 open_enum! {
     /// The state of a sync, in a response. A sync is one attempt to deploy a commit of a Git
     /// repository. `blocked` means that the commit is applied, but a confirmation is needed to
-    /// remove objects that the repository no longer defines.
+    /// remove objects that the repository no longer defines. `superseded` means that the sync was
+    /// abandoned before its end, for example for a newer sync.
     SyncRowState {
         Running = "running",
         Applied = "applied",
@@ -450,10 +449,10 @@ pub struct SourceDiffRow {
     /// The item's name.
     pub name: String,
     /// What the sync does with the object: `create`, `update`, `start`, `adopt`, `prune` or
-    /// `orphan`. `adopt`: the object already exists and matches the repository, so the sync only
-    /// takes over its management. `prune`: the repository no longer defines the object, so the sync
-    /// stops or removes it. `orphan`: the repository no longer defines the object, but the sync
-    /// leaves it in the cluster.
+    /// `orphan`. `start`: the sync starts a stopped job again. `adopt`: the object already exists
+    /// and matches the repository, so the sync only takes over its management. `prune`: the
+    /// repository no longer defines the object, so the sync stops or removes it. `orphan`: the
+    /// repository no longer defines the object, but the sync leaves it in the cluster.
     pub action: String,
     /// The file that defines the item; empty if none does.
     pub file: String,
