@@ -33,7 +33,8 @@ pub struct TopicRow {
     pub limit: Option<TopicBound>,
     /// The age at which messages expire; null if messages never expire.
     pub keep: Option<String>,
-    /// The behaviour of a full topic: `reject` or `drop-oldest`.
+    /// What a full topic does: `reject` refuses new messages, and `drop-oldest` removes the oldest
+    /// messages to make space.
     pub on_full: String,
     /// When messages are removed. `limits`: a message is removed only because of the topic's age or
     /// size limit. `work-queue`: a message is also removed once all subscriptions have acknowledged
@@ -83,14 +84,13 @@ pub struct TopicBound {
 /// limit covers all topics, which are orch's message queues.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct MessageLimitRow {
-    /// The limit.
+    /// The limit, in bytes.
     pub size: u64,
     /// The bytes that all projects use.
     pub used: u64,
     /// The cluster counts as nearly full once all projects together store this many bytes of
-    /// messages. The remaining space is a reserve, which is divided equally among the projects.
-    /// From then on, a project can add messages only if it stores less than its part of the
-    /// reserve.
+    /// messages. From then on, a project can add messages only while it stores fewer bytes than the
+    /// field `share`. The rest of the limit is reserved for these equal shares.
     pub nearly_full: u64,
     /// The number of bytes that is reserved for each project's messages. When the cluster is close
     /// to its limit, a project can add messages only while it stores fewer bytes than this.
@@ -153,7 +153,8 @@ pub struct TopicSettings {
     pub keep: Option<String>,
     /// The maximum size of the stored messages [default: 64Mi].
     pub size: Option<String>,
-    /// The behaviour of a full topic: `reject` or `drop-oldest` [default: reject].
+    /// What a full topic does: `reject` refuses new messages, and `drop-oldest` removes the oldest
+    /// messages to make space [default: reject].
     pub on_full: Option<String>,
     /// When messages are removed. `limits`: a message is removed only because of the topic's age or
     /// size limit. `work-queue`: a message is also removed once all subscriptions have acknowledged
@@ -208,9 +209,9 @@ pub struct NewMessage {
     /// The ordering key: messages with the same key are delivered one at a time, in order.
     pub key: Option<String>,
     /// An ID for deduplication. The message is dropped if another message with the same ID was
-    /// published recently.
+    /// published recently (by default, in the last two minutes).
     pub id: Option<String>,
-    /// The values of each header.
+    /// The message's headers: for each header name, the list of its values.
     pub headers: BTreeMap<String, Vec<String>>,
     /// The time before the message's first delivery, for example `5m`.
     pub delay: Option<String>,
@@ -256,7 +257,7 @@ pub struct MessageRow {
     /// The ID that the publisher gave the message for deduplication.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
-    /// The values of each header.
+    /// The message's headers: for each header name, the list of its values.
     pub headers: BTreeMap<String, Vec<String>>,
     /// The body, if it is UTF-8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -268,7 +269,8 @@ pub struct MessageRow {
     /// acknowledge or reject the message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub receipt: Option<String>,
-    /// The number of times that the message was delivered; only for a delivery or dead letter.
+    /// The number of times that the message was delivered. Present only when the message is handed
+    /// to a consumer, or is listed as a dead letter.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deliveries: Option<u32>,
     /// Why the message became a dead letter: `timeout` (the last delivery was not acknowledged in
@@ -298,7 +300,7 @@ pub struct MessageList {
 pub struct PullMessages {
     /// The maximum number of deliveries [default: 1].
     pub count: Option<u32>,
-    /// How long to wait for the first delivery [default: 0s].
+    /// How long the request waits for a message if none is available [default: 0s].
     pub wait: Option<String>,
 }
 
@@ -346,10 +348,11 @@ pub struct RedriveRequest {
     pub seq: Option<u64>,
 }
 
-/// The response to a request that changes several messages of a topic. A topic is a message queue.
+/// The response to a request to deliver dead letters again, or to remove them. A dead letter is a
+/// message of a topic (a message queue) that was set aside because its deliveries failed.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct MessageCount {
-    /// The number of changed messages.
+    /// The number of dead letters that were queued for delivery again, or were removed.
     pub count: u64,
 }
 
@@ -358,7 +361,7 @@ pub struct MessageCount {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct TopicSocketRequest {
-    /// An ID that is returned in the reply.
+    /// An ID that the client chooses. The reply to this request has the same ID.
     pub id: u64,
     /// Messages to publish.
     pub publish: Option<PublishRequest>,
@@ -374,11 +377,11 @@ pub struct TopicSocketRequest {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct SubscriptionQuery {
-    /// The project on whose behalf the caller makes the request. This can differ from the project
-    /// that owns the topic. The default is the topic's project, if the caller has permission for
-    /// the request there. Otherwise the default is the project of the caller's token.
+    /// The project that acts in this request: the topic's owner, or a project that was granted
+    /// access to the topic. The default is the owner if the caller has permission for the request
+    /// in that project, and otherwise the project of the caller's token.
     pub project: Option<String>,
-    /// The subscription's name, within the project on whose behalf the request is made.
+    /// The subscription's name, within the project that the parameter `project` selects.
     pub subscription: Option<String>,
 }
 
@@ -388,9 +391,9 @@ pub struct SubscriptionQuery {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ReadMessages {
-    /// The project on whose behalf the caller makes the request. This can differ from the project
-    /// that owns the topic. The default is the topic's project, if the caller has permission for
-    /// the request there. Otherwise the default is the project of the caller's token.
+    /// The project that acts in this request: the topic's owner, or a project that was granted
+    /// access to the topic. The default is the owner if the caller has permission for the request
+    /// in that project, and otherwise the project of the caller's token.
     pub project: Option<String>,
     /// The sequence number of the first message to read [default: the oldest].
     pub from: Option<u64>,
@@ -398,7 +401,7 @@ pub struct ReadMessages {
     /// sequence numbers. Use this instead of the parameter `from`, which names the first message to
     /// read.
     pub last: Option<u64>,
-    /// How long to wait for the first message [default: 0s].
+    /// How long the request waits for a message if there is none to read yet [default: 0s].
     pub wait: Option<String>,
 }
 
@@ -409,11 +412,11 @@ pub struct ReadMessages {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ReadDeadLetters {
-    /// The project on whose behalf the caller makes the request. This can differ from the project
-    /// that owns the topic. The default is the topic's project, if the caller has permission for
-    /// the request there. Otherwise the default is the project of the caller's token.
+    /// The project that acts in this request: the topic's owner, or a project that was granted
+    /// access to the topic. The default is the owner if the caller has permission for the request
+    /// in that project, and otherwise the project of the caller's token.
     pub project: Option<String>,
-    /// The subscription's name, within the project on whose behalf the request is made.
+    /// The subscription's name, within the project that the parameter `project` selects.
     pub subscription: Option<String>,
     /// The sequence number of the first message to read [default: the oldest].
     pub from: Option<u64>,

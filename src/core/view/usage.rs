@@ -15,7 +15,8 @@ pub struct UsageReply {
     pub nodes: Vec<NodeUse>,
     /// Allocations, highest CPU usage first.
     pub allocations: Vec<AllocationUse>,
-    /// Number of further allocations that are not listed.
+    /// The number of allocations that were left out because the list has reached its maximum
+    /// length.
     pub more: u64,
     /// The time of the usage data, if the request asked for a time in the past. Absent if the
     /// response has the latest data.
@@ -74,7 +75,7 @@ pub struct UsageHistory {
     pub every: u64,
     /// The average CPU usage in each interval, in cores.
     pub cpu: Vec<Option<f64>>,
-    /// Peak memory in bytes.
+    /// The peak memory usage in each interval, in bytes.
     pub memory: Vec<Option<f64>>,
 }
 
@@ -85,7 +86,7 @@ pub struct NodeUse {
     pub node: String,
     /// The node's state, as in the list of nodes.
     pub state: NodeRowState,
-    /// Total resources for jobs.
+    /// The total resources that the node offers to jobs, whether reserved or free.
     pub resources: Resources,
     /// The resources that the allocations on the node have reserved.
     pub allocated: Resources,

@@ -32,8 +32,8 @@ pub struct VariableRow {
     /// Whether the variable's value is JSON.
     #[serde(default)]
     pub json: bool,
-    /// Whether the variable is locked, which prevents overriding. Normally, a project can override
-    /// a variable of the cluster, and a job can override a variable that it inherits.
+    /// Whether the variable is locked. Projects inherit the cluster's variables, and jobs inherit
+    /// their project's. They can override an inherited value unless it is locked.
     #[serde(default)]
     pub locked: bool,
 }
@@ -46,8 +46,8 @@ pub struct VariableWritten {
     /// the next write. That write then succeeds only if the variable has not changed in the
     /// meantime.
     pub index: u64,
-    /// A warning that this write will be undone. Present if orch keeps the variable in sync with a
-    /// Git repository.
+    /// Present if orch keeps the variable in sync with a Git repository: a warning that the next
+    /// sync will undo this write.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
     /// The deployments that bring the value to jobs; absent if there are none.
@@ -70,8 +70,8 @@ pub struct Revision {
     pub value: Option<String>,
     /// Whether the value is JSON.
     pub json: bool,
-    /// Whether the variable is locked, which prevents overriding. Normally, a project can override
-    /// a variable of the cluster, and a job can override a variable that it inherits.
+    /// Whether the variable is locked. Projects inherit the cluster's variables, and jobs inherit
+    /// their project's. They can override an inherited value unless it is locked.
     pub locked: bool,
     /// The deployments that bring the value to jobs. Only in the response to rolling the variable
     /// back to an earlier value, and absent if there are none.
@@ -86,7 +86,7 @@ pub struct Revision {
 pub struct Explanation {
     /// The key.
     pub path: String,
-    /// The key's value; `null` if a layer has removed the key.
+    /// The key's value; `null` if a layer has removed the inherited value by setting it to `null`.
     #[schema(value_type = Object)]
     pub value: Value,
     /// The most specific layer that contributes to the value: `cluster`, `project` or `job`.
@@ -112,11 +112,11 @@ pub struct Source {
     /// The variable's value for the key.
     #[schema(value_type = Object)]
     pub value: Value,
-    /// Whether the variable is locked, which prevents overriding. Normally, a project can override
-    /// a variable of the cluster, and a job can override a variable that it inherits.
+    /// Whether the variable is locked. Projects inherit the cluster's variables, and jobs inherit
+    /// their project's. They can override an inherited value unless it is locked.
     pub locked: bool,
-    /// The variable's effect on the key's final value: `used`, `partly used`, `overridden` or
-    /// `ignored`. `overridden`: a more specific layer sets the key. `ignored`: a more general layer
-    /// has locked the key.
+    /// The variable's effect on the key's final value: `used`; `partly used` (only some fields of
+    /// its JSON value apply); `overridden` (a more specific layer sets the key); or `ignored` (a
+    /// more general layer has locked the key).
     pub effect: String,
 }

@@ -22,8 +22,8 @@ pub struct VolumeRow {
     pub size: Option<u64>,
     /// The jobs that use the volume on this node, including stopped jobs.
     pub used_by: Vec<String>,
-    /// Whether the volume is in use: either a container mounts the volume, or a job currently needs
-    /// the volume. Stopped jobs do not count.
+    /// Whether the volume is in use: a container mounts it, or a replica needs it, for example
+    /// while waiting for a restart. Stopped jobs do not count.
     pub in_use: bool,
     /// Whether the runs of a scheduled job or of a workflow mount the volume. Stopped jobs and
     /// stopped workflows do not count.
@@ -55,17 +55,18 @@ pub struct VolumeRow {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CopyRecord {
     /// The copy's state. `new`: no task has used the copy yet. `unreachable`: the copy's node is
-    /// not connected. With `missing`, `replaced` and `node_removed`, the data is gone, and the jobs
-    /// that need the data wait for an operator. Three states come from moving the volume to another
-    /// node, and jobs never use a copy in these states: `incomplete` (still being written),
-    /// `outdated` (left on the old node) and `discarded` (about to be removed).
+    /// not connected. `missing`, `replaced` (by another volume of the same name) and
+    /// `node_removed`: the data is gone, and the jobs that need it wait for an operator. Three
+    /// states come from moving the volume to another node, and jobs never use a copy in these
+    /// states: `incomplete` (still being written), `outdated` (left on the old node) and
+    /// `discarded` (about to be removed).
     pub status: VolumeCopyState,
     /// Whether the data is disposable, like a cache. If so, a job may start on another node without
     /// the data, instead of waiting for this copy's node.
     pub disposable: bool,
     /// Whether the volume has no other copy.
     pub only_copy: bool,
-    /// The replicas that are tied to this copy, and so run on its node, for example `shop/db.0`.
+    /// The replicas that use this copy, and so have to run on its node, for example `shop/db.0`.
     /// Replicas of jobs that were deleted (purged) are included.
     pub replicas: Vec<String>,
     /// The replica that last mounted the copy for writing.
@@ -80,19 +81,18 @@ pub struct CopyRecord {
     /// A warning with what an operator should know or do.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
-    /// How and when the copy came to its node. Absent if the copy was created before the cluster
-    /// had storage format 5. A cluster has that format once all its servers run release 0.5 or
-    /// later.
+    /// How and when the copy came to its node. Absent if the copy was created before all servers
+    /// ran orch 0.5 or later (storage format 5).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<CopyOriginRow>,
-    /// Whether this copy was lost and has come back, for example because a lost host has returned.
-    /// True only if the volume's jobs have continued without this copy in the meantime. An operator
-    /// then has to choose which copy the jobs use, or remove this copy.
+    /// Whether this copy was lost, its jobs continued without it, and the copy has now come back,
+    /// for example with a host that has returned. An operator then has to choose which copy the
+    /// jobs use, or remove this copy.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub returned: bool,
     /// The copies that the volume used to have, and that were moved away or lost. Only the most
-    /// recent ones are listed, newest first. To avoid repetition, each page of a response has this
-    /// list only once per volume, with the volume's first copy on that page.
+    /// recent ones are listed, newest first. If a page of the response lists several copies of the
+    /// volume, only the first of them has this field.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_copies: Vec<FormerCopyRow>,
 }
@@ -127,9 +127,8 @@ pub struct FormerCopyRow {
     /// The size of the copy's files in bytes; absent if they were not measured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub size: Option<u64>,
-    /// How and when the copy came to its node. Absent if the copy was created before the cluster
-    /// had storage format 5. A cluster has that format once all its servers run release 0.5 or
-    /// later.
+    /// How and when the copy came to its node. Absent if the copy was created before all servers
+    /// ran orch 0.5 or later (storage format 5).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<CopyOriginRow>,
     /// The replica that last mounted the copy for writing.
@@ -262,7 +261,8 @@ pub struct JobVolume {
     /// after a move, and only until the job becomes ready on the new node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moved_from: Option<String>,
-    /// The ID of the background operation that is recovering this copy's missing data.
+    /// If this copy's data is missing and is being recovered, for example from a backup: the ID of
+    /// the background operation that recovers it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovery: Option<u64>,
 }
@@ -275,8 +275,8 @@ pub struct VolumeReset {
     pub name: String,
     /// The nodes on which the volume's data was lost. The jobs no longer wait for that data.
     pub nodes: Vec<String>,
-    /// A warning that the jobs may not start with an empty volume. Present if a node still has a
-    /// volume of this name, whose files the jobs may get. The warning names that node.
+    /// Present if a node still has a volume of this name. The warning names that node, and says
+    /// that the jobs may start with that volume's files instead of an empty volume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
@@ -300,8 +300,9 @@ pub struct UnansweredNode {
     pub node: String,
     /// The reason why the node did not answer.
     pub reason: String,
-    /// Whether the cluster's records show that the node has volumes that belong in this list. Only
-    /// volumes that jobs use are considered.
+    /// Whether the cluster's records show that the node has volumes that match the request. The
+    /// records cover only volumes that jobs use or that the cluster tracks, so the node can have
+    /// other volumes even if this is false.
     pub has_data: bool,
 }
 
@@ -368,9 +369,8 @@ pub struct RemoveVolume {
     pub process: bool,
     /// Whether to respond with status 202 as soon as the deletion is accepted, instead of waiting
     /// until the volume is deleted. This parameter has no effect if the volume's data is already
-    /// gone. It works only once the cluster has storage format 5, which means that all servers run
-    /// release 0.5 or later. Servers of release 0.4.0 or older refuse the parameter with status
-    /// 400.
+    /// gone. It works only once all servers run orch 0.5 or later (storage format 5). Servers of
+    /// orch 0.4.0 or older refuse the parameter with status 400.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub detach: bool,
 }
@@ -388,7 +388,8 @@ pub struct SaveVolume {
     /// both.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub process: bool,
-    /// Whether to save the volume without pausing the tasks that use it.
+    /// By default, the tasks that use the volume are paused while its files are read. If true, they
+    /// keep running.
     #[serde(default)]
     pub live: bool,
 }

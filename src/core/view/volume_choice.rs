@@ -16,9 +16,9 @@ pub struct UseVolume {
     /// both.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub process: bool,
-    /// Whether the jobs may start on the chosen node without some of their other data. Three kinds
-    /// of data can stay behind on another node: anonymous (unnamed) volumes, host directories, and
-    /// volumes that use a volume driver.
+    /// Whether the jobs may start although the chosen node lacks some of their other data:
+    /// anonymous (unnamed) volumes, host directories, or volumes that use a volume driver. That
+    /// data stays on its node. If false, the request is refused in this case.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_empty: bool,
     /// Which data to keep after a move with an unknown result. Required only in this case: the
@@ -52,8 +52,8 @@ pub enum LostMoveEnd {
 pub struct VolumeChoice {
     /// The node on which the jobs run from now on.
     pub node: String,
-    /// The copies that the jobs use from now on: first the copy of the requested volume, then the
-    /// copies of the jobs' other volumes.
+    /// The copies that the jobs use from now on: first the copy of the volume that the request
+    /// names, then the copies of the jobs' other volumes.
     pub chosen: Vec<ComparedCopy>,
     /// The copies that were not chosen. Each stays on its node until someone removes the copy.
     pub left: Vec<ComparedCopy>,

@@ -24,8 +24,9 @@ pub struct MoveRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bandwidth: Option<String>,
     /// Whether to overwrite an outdated copy of the volume on the new node. Such a copy exists if
-    /// the volume was moved away from that node earlier. If true, the node needs no disk space for
-    /// a second copy, but the outdated copy is lost if this move fails.
+    /// the volume was moved away from that node earlier. If false, the node needs disk space for
+    /// both copies during the move. If true, the outdated copy is lost even if this move fails or
+    /// is cancelled.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub overwrite: bool,
     /// Whether to only plan the move, without changing anything. A dry run checks that the move is
@@ -39,8 +40,8 @@ pub struct MoveRequest {
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct MoveProject {
-    /// The project of the volumes. If absent, a list covers all projects, and other requests use
-    /// the project `default`.
+    /// The project of the volumes. If absent, a request for a list covers all projects, and any
+    /// other request uses the project `default`.
     pub project: Option<String>,
 }
 
@@ -110,8 +111,8 @@ pub struct VolumeMoveRow {
     pub message: String,
     /// Whether the move can be cancelled.
     pub cancellable: bool,
-    /// Whether the move has ended. False as long as the move waits for the moved jobs to become
-    /// ready.
+    /// Whether the move has ended. Still false after the jobs have switched to the new node, while
+    /// the move waits for them to become ready.
     pub ended: bool,
     /// An error message. It says why the move has failed or was interrupted, or names a job that
     /// did not become ready.
@@ -161,16 +162,16 @@ open_enum! {
 /// to another node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DrainVolume {
-    /// The volume's name in the container engine, such as Docker. Two special forms are used for
-    /// anonymous (unnamed) volumes. The form `REPLICA:PATH` gives the replica and the mount path of
-    /// a volume that is deleted when its container is deleted. The text `(anonymous)` is a
-    /// placeholder for all anonymous volumes that the node's agent has not checked yet.
+    /// The volume's name in the container engine, such as Docker. An anonymous (unnamed) volume
+    /// that is deleted with its container is shown as `REPLICA:PATH`, with its mount path. One
+    /// entry named `(anonymous)` stands for all anonymous volumes that the node's agent has not yet
+    /// checked for files.
     pub name: String,
     /// The volume's project.
     pub project: String,
-    /// The node to which the volume moves; absent if the volume can't move. One entry can be a
-    /// placeholder for the unnamed volumes that the node's agent has not checked yet. In that
-    /// entry, this field has the name of the node that is being drained.
+    /// The node to which the volume moves; absent if the volume can't move. Exception: the entry
+    /// named `(anonymous)` stands for unnamed volumes that the agent has yet to check for files. It
+    /// has the drained node here, or no value if the agent can't check them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<String>,
     /// The volume's progress, or why it can't move.

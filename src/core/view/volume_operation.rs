@@ -28,8 +28,8 @@ pub struct OperationRow {
     /// The volumes that the operation changes. Either all of these volumes become available to
     /// jobs, or none does.
     pub volumes: Vec<OperationVolumeRow>,
-    /// The operation's state. Even if the state is `done`, some files may not have been restored.
-    /// Each volume of the operation lists such files in the field `unread`.
+    /// The operation's state. Even in the state `done`, files can be missing if the backup snapshot
+    /// was damaged. Each entry of `volumes` lists such files in its field `unread`.
     pub status: OperationState,
     /// The operation's progress, or what it waits for, in words.
     pub message: String,
@@ -105,8 +105,9 @@ pub struct InProgressRow {
 open_enum! {
     /// A kind of background work on volumes. `restore`: restoring from a backup. `upload`:
     /// restoring from an uploaded file. `removal`: deleting a volume. `recovery`: recovering
-    /// missing data. The API lists these four together as volume operations. `move`: moving volumes
-    /// to another node. `backup`: a run of a backup. The API lists moves and backups separately.
+    /// missing data. These four are called volume operations, and are listed at
+    /// `/v1/volume-operations`. `move`: moving volumes to another node. `backup`: a run of a
+    /// backup. Moves and backups each have their own list.
     VolumeWorkKind {
         Move = "move",
         Backup = "backup",

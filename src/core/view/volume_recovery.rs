@@ -16,8 +16,8 @@ pub struct RecoverVolumes {
     /// plus any volumes that must share a node with this job's volumes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,
-    /// Whether to recover the missing volumes of all projects. If true, the caller's permission to
-    /// recover volumes must apply to the whole cluster.
+    /// Whether to recover the missing volumes of all projects. If true, the caller needs permission
+    /// to recover volumes in the whole cluster, not only in one project.
     pub all_projects: bool,
     /// The node on which all volumes are recovered [default: for each volume, a node on which its
     /// jobs can run].
@@ -31,9 +31,9 @@ pub struct RecoverVolumes {
     pub allow_damaged: bool,
     /// Whether to only return the plan for the recovery, without starting the recovery.
     pub dry_run: bool,
-    /// The planned recoveries that the caller has reviewed: the list `volumes` from the response to
-    /// an earlier dry run. If given, the request is refused if it would start any recovery other
-    /// than those in the list.
+    /// Guards against a plan that has changed since you reviewed it. Pass the list `volumes` from
+    /// the response to a dry run. The request is then refused if it would start any recovery that
+    /// is not in this list.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shown: Option<Vec<RecoveredVolume>>,
     /// Whether to limit the recovery to the volumes in this request's field `shown`. The caller
@@ -56,10 +56,9 @@ pub struct VolumeRecovery {
     /// until one batch's operations have ended before you send the next request.
     pub batches: Vec<usize>,
     /// Whether the plan covers every missing volume. True does not mean that the recovery has
-    /// ended. The value is false in three cases. First, the plan can't recover one of the volumes.
-    /// Second, a backup repository can't be read, so there may be missing volumes that the cluster
-    /// does not know about. Third, the plan refers to a background operation whose record is not
-    /// available.
+    /// ended. False if a volume can't be recovered, or if one of the plan's operations could not be
+    /// listed in `operations`. Also false if a backup repository can't be read, since it may hold
+    /// missing volumes that the cluster does not know about.
     pub complete: bool,
     /// Warnings to read before starting the recovery.
     pub warnings: Vec<String>,
@@ -79,9 +78,8 @@ pub struct RecoveredVolume {
     pub project: String,
     /// The node on which the missing data used to be.
     pub from: String,
-    /// A number that identifies the missing copy among the volume's copies on the same node,
-    /// starting at 0. One node can have several copies of a volume if each replica has its own
-    /// copy.
+    /// Which of the volume's copies on the node `from` is missing, counted from 0. A node can have
+    /// several copies of a volume if each replica has its own.
     pub number: u32,
     /// What the plan does with the volume.
     pub status: RecoveredVolumeState,

@@ -171,8 +171,8 @@ pub struct ZkSummary {
     pub waiting_sessions: u64,
     /// Number of ephemeral znodes.
     pub ephemerals: u64,
-    /// The number of znodes that can be deleted automatically because they have one of ZooKeeper's
-    /// types container or TTL.
+    /// The number of container znodes and TTL znodes. Znodes of these two ZooKeeper types can be
+    /// deleted automatically.
     pub mortals: u64,
     /// The current position in the log of znode changes. Pass it as `?since=` when watching znodes,
     /// to get all later changes.
@@ -198,11 +198,11 @@ pub struct ZkSession {
     pub time_left_ms: Option<u64>,
     /// The number of the session's ephemeral znodes.
     pub ephemerals: u64,
-    /// The paths of the session's first ten ephemeral znodes. Long paths are shortened. A session
-    /// in the state `revoked` is an exception. Such a session was ended when a snapshot of the
-    /// cluster's state was restored, but the client may still believe that it holds its locks. For
-    /// a revoked session, the list has the parent paths of the ephemeral znodes. Other clients
-    /// can't create ephemeral znodes under these parents yet.
+    /// The paths of the session's first ten ephemeral znodes. Long paths are shortened. For a
+    /// `revoked` session (one that was ended by restoring a snapshot of the cluster's state), the
+    /// list has the parents of those znodes instead. Its client may still believe that it holds its
+    /// locks, so other clients can't create ephemeral znodes under these parents until that client
+    /// reconnects or the session times out.
     pub ephemeral_paths: Vec<String>,
 }
 
@@ -313,18 +313,20 @@ pub struct ZkImportRow {
     pub live: bool,
     /// The phase of the import.
     pub phase: MigrationPhase,
-    /// The reason why the import was stopped or aborted.
+    /// The reason why the import was stopped or aborted, or has started over.
     pub reason: String,
-    /// A stable, machine-readable code for why the import was stopped or aborted, if there is one.
+    /// A stable, machine-readable code for the text in `reason`, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
     /// A counter that increases whenever the import starts over with a new copy.
     pub generation: u64,
-    /// The number of cancelled cutover attempts.
+    /// A counter that increases whenever a cutover is cancelled or the import starts over. Pass it
+    /// in the step `cut_over`, so that a cancelled request can't take effect later.
     pub attempt: u64,
     /// Whether orch still refuses connections from ZooKeeper clients, although the import has
-    /// ended. orch refuses clients while a live migration is copying. If the migration is aborted,
-    /// orch keeps refusing them, because they would not find their data or their sessions in orch.
+    /// ended. orch refuses clients while a live migration is copying. If the migration is aborted
+    /// or rolled back, orch refuses them afterwards too, because they would not find their data or
+    /// their sessions in orch.
     pub keeps_closed: bool,
     /// The ports on which the source's servers were found to accept ZooKeeper clients. Each entry
     /// has the time of the last test that found its port open. orch's command line runs such a test
@@ -339,13 +341,13 @@ pub struct ZkImportRow {
     pub zxid: String,
     /// The digest of the copy.
     pub digest: String,
-    /// The digest that a ZooKeeper server would compute for the copy if that server's character set
-    /// were ASCII. The same tree can have a different digest in each character set. If the source's
-    /// servers use ASCII, compare their digest with this value.
+    /// The copy's digest as computed with the character set ASCII. A ZooKeeper server's digest
+    /// depends on its default character set, so compare with this value if the source's servers use
+    /// ASCII.
     pub digest_ascii: String,
-    /// The digest that a ZooKeeper server would compute for the copy if that server's character set
-    /// were ISO 8859-1. The same tree can have a different digest in each character set. If the
-    /// source's servers use ISO 8859-1, compare their digest with this value.
+    /// The copy's digest as computed with the character set ISO 8859-1. A ZooKeeper server's digest
+    /// depends on its default character set, so compare with this value if the source's servers use
+    /// ISO 8859-1.
     #[serde(default)]
     pub digest_latin1: String,
     /// Number of znodes in the copy.
@@ -369,16 +371,17 @@ pub struct ZkImportRow {
     /// The number of verified transactions. A transaction counts as verified if the copy and the
     /// source have the same digest after applying that transaction.
     pub proven: u64,
-    /// The number of transactions after which the checksums of the copy and of the source differed.
+    /// The number of transactions after which the digests of the copy and of the source differed.
     pub mismatches: u64,
-    /// The zxid of the first transaction after which the copy could not be verified against the
+    /// The zxid since which the copy is unverified, because its digest differed from the source's.
+    /// Null again once the digests match, or the copy is found equal to a second copy of the
     /// source.
     pub unverified_since: Option<String>,
-    /// The zxid at which the copy last passed a verification. The verification copies the source a
+    /// The copy's zxid when it last passed a verification. The verification copies the source a
     /// second time, and compares the two copies.
     pub compared_at: Option<String>,
-    /// The zxid at which a verification of the copy was requested; null once the verification is
-    /// done. The verification copies the source a second time, and compares the two copies.
+    /// The copy's zxid when a verification was requested; null once the verification is done. The
+    /// verification copies the source a second time, and compares the two copies.
     pub compare_since: Option<String>,
     /// The newest known zxid of the source.
     pub source_zxid: String,
@@ -414,11 +417,12 @@ pub struct ZkImportRow {
 }
 
 open_enum! {
-    /// The phase of an import or a live migration of ZooKeeper data to orch. `following`: the data
-    /// has been copied from ZooKeeper, and orch applies ZooKeeper's new transactions as they
-    /// happen. `cut_over`: orch now serves the copied data to ZooKeeper clients. `stopped`: the
-    /// import can't continue until an operator solves a problem. `finished`: the migration is
-    /// complete, and clients stay on orch. `rolled_back`: clients have returned to ZooKeeper.
+    /// The phase of an import or a live migration of ZooKeeper data to orch. `catching_up`: orch
+    /// applies the transactions that happened during the copying. `following`: the data has been
+    /// copied from ZooKeeper, and orch applies ZooKeeper's new transactions as they happen.
+    /// `cut_over`: orch now serves the copied data to ZooKeeper clients. `stopped`: the import
+    /// can't continue until an operator solves a problem. `finished`: the migration is complete,
+    /// and clients stay on orch. `rolled_back`: clients have returned to ZooKeeper.
     MigrationPhase {
         Copying = "copying",
         CatchingUp = "catching_up",
@@ -500,11 +504,13 @@ pub enum ZkStep {
         /// The expected zxid of the copy's newest transaction, for example `0x1f`. The cutover
         /// happens only if the actual zxid is the same.
         at: String,
-        /// The value of the import's field `attempt` that the caller last read. That field counts
-        /// cancelled cutovers. The step applies only if no cutover has been cancelled since.
+        /// The value of the import's field `attempt` that the caller last read. That counter
+        /// increases whenever a cutover is cancelled or the import starts over. The request is
+        /// refused if the counter has changed since.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         attempt: Option<u64>,
-        /// Extra time for sessions to reconnect, in milliseconds [default: 60000].
+        /// The time that clients get to reconnect to orch in addition to their session timeout, in
+        /// milliseconds [default: 60000].
         #[serde(default, skip_serializing_if = "Option::is_none")]
         grace_ms: Option<u64>,
     },
@@ -536,11 +542,11 @@ pub enum ZkStep {
         /// the counter has changed since.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         generation: Option<u64>,
-        /// The target path of the merge, in the tree that orch serves to clients. The copied znodes
-        /// are added at this path, and missing parent znodes are created. If only a subtree of the
-        /// copy is merged into `/`, the existing root znode keeps its data and ACL.
+        /// The path that the top znode of the merged subtree gets in the tree that orch serves.
+        /// Missing parent znodes are created. If this path is `/`, the existing root znode keeps
+        /// its data and ACL, unless the whole copy is merged.
         at: String,
-        /// The path of the subtree of the copy that is merged.
+        /// The path, in the copy, of the subtree to merge; `/` merges the whole copy.
         only: String,
         /// What to do with znodes that already exist at the target. `refuse`: refuse the merge.
         /// `keep`: leave them unchanged. `overwrite`: replace their data and ACLs. `replace`: first

@@ -27,8 +27,8 @@ pub struct ZkServer {
     pub reachable: bool,
     /// Whether the server has an endpoint, with or without TLS.
     pub has_endpoint: bool,
-    /// The endpoint's settings; null if the server is unreachable, has no endpoint, or runs release
-    /// 0.2.0.
+    /// The endpoint's settings; null if the server is unreachable, has no endpoint, or runs orch
+    /// 0.2.0, which does not report them.
     pub settings: Option<ZkSettings>,
 }
 
@@ -70,7 +70,7 @@ pub struct ZkSettings {
     pub skip_acl: bool,
     /// Whether znodes with a TTL can be created.
     pub extended_types: bool,
-    /// Whether hard limits of quotas are enforced.
+    /// Whether the hard limits of ZooKeeper's quotas on znodes are enforced.
     pub enforce_quota: bool,
     /// Whether the super user may change the list of servers with ZooKeeper's `reconfig` command.
     pub reconfig: bool,
@@ -118,8 +118,9 @@ pub struct ZkSource {
     pub contents: Option<ZkContents>,
 }
 
-/// Properties of the data that was copied from ZooKeeper, in a response. The ZooKeeper settings of
-/// orch's servers must support these properties.
+/// Properties of the data that was copied from ZooKeeper, in a response. Use them to check that the
+/// ZooKeeper settings of orch's servers suit this data, for example that the servers allow its
+/// session timeouts.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkContents {
     /// The number of sessions.
@@ -145,6 +146,7 @@ pub struct ZkContents {
     /// The different lengths of the password hashes in ACLs of the scheme `digest`. A length
     /// indicates the hash algorithm.
     pub hash_lengths: BTreeSet<usize>,
-    /// Whether the copied znode `/zookeeper/config` lists addresses to which clients connect.
+    /// Whether the copied znode `/zookeeper/config` lists client addresses for the old ZooKeeper
+    /// servers. Clients can read this znode to learn which servers to connect to.
     pub lists_client_addresses: bool,
 }
