@@ -46,9 +46,8 @@ pub struct ImageView {
     pub copies: u64,
     /// The number of servers that should store the image.
     pub copies_wanted: u64,
-    /// What is wrong with the image, and how to fix the problem. An example is a text that begins
-    /// with `has expired or was removed`. To get a full sentence, put the image's name before the
-    /// text.
+    /// What is wrong with the image, and how to fix the problem. The text is a sentence without its
+    /// subject, such as `has expired or was removed …`. Put the image's name before it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
 }
@@ -60,9 +59,9 @@ impl ImageView {
     }
 }
 
-/// The response with what a client needs to know before building a container image and pushing the
-/// image to a project. For example, the response says for which platforms to build. The cluster's
-/// servers store pushed images, so no registry is needed.
+/// What a client needs to know before it builds a container image and pushes the image to a
+/// project, such as the platforms to build for. The cluster's servers store pushed images, so no
+/// registry is needed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ImageTargets {
     /// The platforms of the cluster's nodes, for example `linux/amd64`. Only nodes with a container
@@ -129,8 +128,8 @@ pub struct RemoveImage {
     pub project: Option<String>,
     /// The name, with an optional tag.
     pub name: String,
-    /// Whether to force the removal. If true, the name is removed even if a job would need the
-    /// image for a rollback to an earlier version.
+    /// Whether to remove the name even if a stopped job needs the image, or a job would need it for
+    /// a rollback to an earlier version.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
 }

@@ -54,8 +54,8 @@ pub struct JobRow {
     /// The number of the service's replicas that have exited with code 0 and will not be restarted.
     #[serde(default)]
     pub exited: u32,
-    /// The number of up-to-date replicas. Such a replica has the job's current version. In
-    /// addition, it is either healthy or has exited with code 0.
+    /// The number of replicas that have the job's current version, and that are healthy or have
+    /// exited with code 0.
     pub up_to_date: u32,
     /// The number of failing replicas. A replica counts if it has failed. A replica that was
     /// rescheduled after a failure also counts, until it is healthy.
@@ -110,7 +110,7 @@ pub struct JobStatus {
     /// same summary.
     #[serde(flatten)]
     pub row: JobRow,
-    /// A one-line summary of the job's state and the reason.
+    /// One line that says what state the job is in, and why.
     #[serde(default)]
     pub sentence: String,
     /// The source that manages the job, if any. A source is a Git repository from which the cluster
@@ -146,8 +146,9 @@ pub struct JobStatus {
     /// only if the job is autoscaled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub autoscale: Option<AutoscaleStatus>,
-    /// Whether the job can be rolled back. A rollback needs an earlier version that was healthy.
-    /// That version must also configure the replicas differently than the current version does.
+    /// Whether the job can be rolled back. This needs an earlier version that was healthy, and
+    /// whose replicas are configured differently from the current ones. A different number of
+    /// replicas is not enough.
     #[serde(default)]
     pub can_roll_back: bool,
     /// The job's ports that are exposed through proxies, and how they are reached.
@@ -185,18 +186,17 @@ pub struct JobStatus {
     /// the problem is fixed, this job can't start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub blocked_by: Option<BlockingJob>,
-    /// The other jobs that orch restarts after each update of this job. They are in the same
-    /// project as this job.
+    /// The jobs that orch restarts after each update of this job, because their `depends_on` names
+    /// this job with `restart: true`. Only jobs of the same project are listed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub restarts_jobs: Vec<String>,
     /// The status of the Mesos framework that launches the job's tasks. A framework is an external
     /// scheduler that uses orch's Mesos-compatible API.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub framework: Option<FrameworkStatus>,
-    /// The earlier version from which the current version was derived. For example, if version 3
-    /// was submitted and version 4 only scaled the job, the value is 3. Set only if the changes
-    /// since the earlier version are limited to the number of replicas, resources, secrets,
-    /// variables and dependencies.
+    /// The earlier version that the current version only adjusts: if version 4 only scaled version
+    /// 3, the value is 3. Adjustments are scaling, a change of CPU or memory, a changed secret or
+    /// variable, and a restart after a dependency's update. Absent after other changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub derived_from: Option<u64>,
 }
@@ -312,7 +312,7 @@ pub struct Failure {
     pub version: u64,
     /// The allocation's node.
     pub node: String,
-    /// The task.
+    /// The name of the task that failed.
     pub task: String,
     /// The state of the allocation.
     pub state: AllocationState,
@@ -332,11 +332,10 @@ pub struct Failure {
     pub output_tail: String,
 }
 
-/// The response to a submission of job files. Several jobs of a project that are submitted together
-/// form a release. A release has a number, and can be undone as a whole. A submission can also ask
-/// to remove existing jobs. The release stops those existing jobs after the submitted jobs are up.
-/// Sometimes the server can't create a release, for example because the jobs together are too
-/// large. The server then submits the jobs one by one.
+/// The response to a submission of job files. Jobs of a project that are submitted together form a
+/// numbered release, which can be undone as a whole. If the request also names jobs to remove, the
+/// release stops them once the submitted jobs are up. If the server can't create a release, for
+/// example because the jobs together are too large, it submits the jobs one by one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SubmitReply {
     /// The jobs, one per document of the job file, in order.
@@ -351,9 +350,9 @@ pub struct SubmitReply {
     /// are stopped later, as part of the release.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stopped: Vec<String>,
-    /// The jobs that an earlier release should have removed, but that are still running. The
-    /// earlier release ended before stopping these jobs. The server checks only the earlier
-    /// releases that have a job in common with the current request. Each entry is `PROJECT/JOB`.
+    /// The jobs that still run because an earlier release, which was asked to remove them, ended
+    /// before it had stopped them. Each entry is `PROJECT/JOB`. The server checks only releases
+    /// that include one of this request's jobs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub left_undone: Vec<String>,
 }
@@ -371,9 +370,9 @@ pub struct SubmittedJob {
     pub changed: bool,
     /// Warnings, for example that no node fits the job.
     pub warnings: Vec<String>,
-    /// The job's named volumes of which the cluster has no record yet. Such a volume normally
-    /// starts empty. But if the job's node already has an unrecorded volume of the same name, the
-    /// job uses that volume and its data.
+    /// The job's named volumes that are new to the cluster. Such a volume starts empty, unless the
+    /// job's node already has a volume of that name that orch does not know about. The job then
+    /// uses that volume and its data.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub new_volumes: Vec<String>,
     /// The image names that now refer to a different image than before, for example because a tag
@@ -421,7 +420,8 @@ pub struct JobVersionRow {
     pub at: Time,
     /// The change that created the version: `created`, `updated`, `scaled`, `reverted` (after a
     /// failed deployment), `rolled back`, `restarted`, `configured` (a variable that the job uses
-    /// has changed), `secret changed`, `image changed`, `dependency changed`, `resized`.
+    /// has changed), `secret changed`, `image changed`, `dependency changed` (restarted after the
+    /// update of a job that it depends on), `resized` (only CPU or memory has changed).
     pub change: String,
     /// Whether this is the current version.
     pub current: bool,
@@ -433,9 +433,9 @@ pub struct JobVersionRow {
     /// rollback request names no version.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_rollback_target: bool,
-    /// Warnings about the risks of rolling back to this version. There are two kinds of warning.
-    /// One says that the version belongs to a release that was undone. The other says that the
-    /// version depends on a batch job, such as a database migration, which may not have succeeded.
+    /// The risks of rolling back to this version. One risk is that the version belongs to a release
+    /// that was undone. The other is that the version never ran successfully, and would start
+    /// without waiting for a batch job that it depends on, such as a database migration.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rollback_warnings: Vec<String>,
     /// The Git commit from which the version was deployed. Set only if the cluster itself deployed

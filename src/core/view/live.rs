@@ -28,28 +28,28 @@ use super::zk::ZkImportRow;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ViewName {
-    /// A summary of the whole cluster: [`Overview`].
+    /// A summary of the whole cluster: `Overview`.
     Overview,
-    /// All jobs. The data has the type [`JobsView`].
+    /// All jobs. The data has the type `JobsView`.
     Jobs,
-    /// The job that the parameter `name` selects. The data has the type [`JobView`].
+    /// The job that the parameter `name` selects. The data has the type `JobView`.
     Job,
-    /// All nodes. The data has the type [`NodesView`].
+    /// All nodes. The data has the type `NodesView`.
     Nodes,
-    /// The node that the parameter `name` selects. The data has the type [`NodeView`].
+    /// The node that the parameter `name` selects. The data has the type `NodeView`.
     Node,
     /// A diagram of the nodes, their replicas, and the connections between jobs. The data has the
-    /// type [`MapView`].
+    /// type `MapView`.
     Map,
-    /// All imports of data from ZooKeeper into orch. The data has the type [`ImportsView`].
+    /// All imports of data from ZooKeeper into orch. The data has the type `ImportsView`.
     Imports,
-    /// The runs of all workflows. The data has the type [`RunsView`].
+    /// The runs of all workflows. The data has the type `RunsView`.
     Runs,
-    /// The run of a workflow that the parameter `name` selects. The data has the type [`RunView`].
+    /// The run of a workflow that the parameter `name` selects. The data has the type `RunView`.
     Run,
-    /// All projects. The data has the type [`ProjectsView`].
+    /// All projects. The data has the type `ProjectsView`.
     Projects,
-    /// The project that the parameter `project` selects. The data has the type [`ProjectView`].
+    /// The project that the parameter `project` selects. The data has the type `ProjectView`.
     Project,
 }
 
@@ -59,7 +59,7 @@ pub enum ViewName {
 pub struct ProjectsView {
     /// The projects, by name.
     pub projects: BTreeMap<String, ProjectRow>,
-    /// The resource usage of each project's replicas.
+    /// The resource usage of each project's replicas, by project name.
     pub used: BTreeMap<String, Used>,
     /// The total resources of all ready nodes. Absent without the permission read:node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -127,12 +127,11 @@ pub struct Overview {
     /// Whether the answering server is in contact with the cluster's leader. Without a leader, the
     /// cluster accepts no changes.
     pub led: bool,
-    /// The firing alerts, at most 50. The keys of this map give the order of urgency: when the keys
-    /// are sorted, the most urgent alert comes first. Empty if the caller lacks the permission
-    /// read:alert.
+    /// The firing alerts, at most 50. Sort the map by its keys to get the most urgent alert first.
+    /// Empty if the caller lacks the permission read:alert.
     pub alerts: BTreeMap<String, crate::alert::AlertRow>,
-    /// The problems that need attention. The keys of this map give the order of urgency: when the
-    /// keys are sorted, the most urgent problem comes first.
+    /// The problems that need attention. Sort the map by its keys to get the most urgent problem
+    /// first.
     pub attention: BTreeMap<String, Attention>,
     /// The newest incidents of the last 24 hours, at most 50. An incident is a series of failures
     /// of one job's tasks.
@@ -345,7 +344,7 @@ pub struct ImportLine {
     /// The import's summary, such as its name and progress.
     #[serde(flatten)]
     pub row: ZkImportRow,
-    /// The operator's next step, in words.
+    /// What the operator should do next about this import, in words.
     pub next_step: String,
 }
 
@@ -358,7 +357,7 @@ pub struct RunsView {
     pub runs: BTreeMap<String, RunRow>,
     /// The total number of runs, including those that are left out of `runs`.
     pub total: u32,
-    /// Steps that wait for approval.
+    /// The workflow steps that wait for a person's approval, by `PROJECT/RUN/STEP`.
     pub gates: BTreeMap<String, GateLine>,
     /// The schedules of workflows, with the times when they run next.
     pub schedules: BTreeMap<String, ScheduleRow>,

@@ -28,7 +28,7 @@ pub struct AllocationLogs {
     pub grep: Option<String>,
     /// Whether the regular expression in the parameter `grep` ignores case.
     pub ignore_case: bool,
-    /// Only lines whose fields meet these conditions, with commas between them, for example
+    /// Only JSON or logfmt lines whose fields meet these comma-separated conditions, for example
     /// `level>=warn,status!=404`. Operators: `=`, `!=`, `<`, `<=`, `>`, `>=`.
     pub r#where: Option<String>,
     /// The number of lines of context to include before each line that matches the filters `grep`
@@ -61,9 +61,8 @@ pub struct JobLogs {
     /// The maximum number of lines to return for each replica. The newest lines are returned
     /// [default: all].
     pub tail: Option<u32>,
-    /// Return only lines written since this time (RFC 3339). The result also covers replicas that
-    /// have ended since this time, unless the request streams new lines with the parameter
-    /// `follow`.
+    /// Return only lines written since this time (RFC 3339). Replicas that have ended since then
+    /// are included, unless the parameter `follow` is true.
     pub since: Option<String>,
     /// Only lines up to this time (RFC 3339).
     pub until: Option<String>,
@@ -74,7 +73,7 @@ pub struct JobLogs {
     pub grep: Option<String>,
     /// Whether the regular expression in the parameter `grep` ignores case.
     pub ignore_case: bool,
-    /// Only lines whose fields meet these conditions, with commas between them, for example
+    /// Only JSON or logfmt lines whose fields meet these comma-separated conditions, for example
     /// `level>=warn,status!=404`. Operators: `=`, `!=`, `<`, `<=`, `>`, `>=`.
     pub r#where: Option<String>,
     /// The number of lines of context to include before each line that matches the filters `grep`
@@ -84,7 +83,8 @@ pub struct JobLogs {
     /// and `where`.
     pub after: Option<u32>,
     /// Also include the logs of replicas that ended after this time (RFC 3339). Use this parameter
-    /// when you reconnect, so that you don't miss replicas that ended while you were disconnected.
+    /// when you reopen an interrupted log stream, so that you don't miss replicas that ended while
+    /// you were disconnected.
     pub ended_since: Option<String>,
 }
 
@@ -117,7 +117,7 @@ pub struct SearchLogs {
     pub grep: Option<String>,
     /// Whether the regular expression in the parameter `grep` ignores case.
     pub ignore_case: bool,
-    /// Only lines whose fields meet these conditions, with commas between them, for example
+    /// Only JSON or logfmt lines whose fields meet these comma-separated conditions, for example
     /// `level>=warn,status!=404`. Operators: `=`, `!=`, `<`, `<=`, `>`, `>=`.
     pub r#where: Option<String>,
     /// The number of lines of context to include before each line that matches the filters `grep`

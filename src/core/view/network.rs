@@ -18,9 +18,9 @@ pub struct NetworkRow {
     /// an address goes either to the ready replicas of a job, or to one particular replica.
     #[serde(default)]
     pub services: Vec<NetworkServiceRow>,
-    /// The outside jobs that may connect to the members of this network, each as `PROJECT/JOB`. An
-    /// outside job gets this access when a job on the network lists the outside job under the job
-    /// file key `allow`.
+    /// The jobs that are not on this network, but may connect to its members, each as
+    /// `PROJECT/JOB`. To give a job this access, list it under the network's key `allow` in the job
+    /// file of any job on the network.
     pub allow: Vec<String>,
     /// Warnings about what needs attention.
     pub warnings: Vec<String>,
@@ -58,7 +58,7 @@ pub struct NetworkMemberRow {
     /// The allocation's IP address. An allocation that has joined several cluster networks has the
     /// same address on all of these networks.
     pub address: String,
-    /// The further DNS names of the allocation on this network, besides the name of its job.
+    /// The allocation's additional DNS names on this network, besides the name of its job.
     pub aliases: Vec<String>,
     /// Whether the allocation is ready for traffic. The job's DNS name leads only to allocations
     /// that are ready.
@@ -84,8 +84,8 @@ pub struct TunnelRow {
     /// The WireGuard implementation that the node uses: `kernel` or `userspace`. Null if the node
     /// can't take part in cluster networks.
     pub backend: Option<String>,
-    /// The block of IP addresses from which the node's allocations get their addresses. Null as
-    /// long as the node needs no block.
+    /// The block of IP addresses from which the node's allocations get their addresses. Null if
+    /// orch has not assigned a block to the node.
     pub block: Option<String>,
     /// The UDP port of the node's tunnel.
     pub port: Option<u16>,
@@ -110,11 +110,10 @@ pub struct TunnelRow {
 pub struct PathRow {
     /// The sending node.
     pub from: String,
-    /// The node to which the test traffic was sent. Null if the test could not run. A fault of the
-    /// sending node itself is reported as a separate result, in which this field names the sending
-    /// node.
+    /// The node to which the test traffic was sent. Null if the test could not run. If this is the
+    /// same node as `from`, the result reports a fault of the sending node itself.
     pub to: Option<String>,
-    /// The round trip in microseconds, if the path works.
+    /// The round-trip time in microseconds, if the connection between the two nodes works.
     pub round_trip_micros: Option<u64>,
     /// What is wrong with the connection between the two nodes, and the likely cause.
     pub problem: Option<String>,

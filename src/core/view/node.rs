@@ -69,7 +69,7 @@ open_enum! {
     /// there. `degraded`: the host has a fault, such as a nearly full disk. `draining`: the node's
     /// replicas are being moved away. `suspect`: the agent's heartbeats are missing. `lost`: the
     /// heartbeats have been missing for longer than the node timeout. `left`: the agent has stopped
-    /// all tasks and signed off.
+    /// all tasks and left the cluster.
     NodeRowState {
         Ready = "ready",
         Probation = "probation",
@@ -99,12 +99,12 @@ pub struct NodeStatus {
     /// The node's summary, with the same fields as in the list of nodes.
     #[serde(flatten)]
     pub row: NodeRow,
-    /// The names of the features that the node's agent supports. Present only if the agent and all
-    /// servers run orch 0.5 or later. The servers must also have upgraded the format of the
-    /// cluster's stored state to format 5, which came with orch 0.5.
+    /// The names of the features that the node's agent supports. Absent if the agent or a server is
+    /// older than orch 0.5, or if the servers still store the cluster's state in a format from
+    /// before orch 0.5 (below format 5).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub capabilities: Option<Vec<String>>,
-    /// The directories of the node's host under which jobs may mount files and directories.
+    /// The host directories whose contents jobs may mount, as set with the agent's `--volume-root`.
     pub volume_roots: Vec<String>,
     /// The first and the last port of the range from which jobs get their ports on the node's host.
     #[schema(value_type = Vec<u16>)]
@@ -112,10 +112,9 @@ pub struct NodeStatus {
     /// The node's drain; absent if it is not draining.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drain: Option<DrainRow>,
-    /// Warnings about what would happen if this node were drained. A drain moves the node's
-    /// replicas to other nodes. One kind of warning names anonymous (unnamed) volumes that would
-    /// stay on this node, unless the drain request sets `move_volumes`. Another kind names services
-    /// that might run a different image after moving.
+    /// Warnings about draining this node, which moves its replicas to other nodes. Anonymous
+    /// (unnamed) volumes may stay behind, unless the drain request sets `move_volumes`. A service
+    /// whose image was built or loaded on this node may get a different image on its new node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub drain_warnings: Vec<String>,
     /// The node's last measured resource usage. Absent if the node's agent is not connected.
@@ -164,9 +163,9 @@ pub struct DrainLeft {
     /// allocation. If false, the allocation keeps running until its tasks end. If the drain has a
     /// deadline, the allocation is stopped at the deadline in either case.
     pub moves: bool,
-    /// Whether the allocation is a replica of a service, and still lacks a replacement on another
-    /// node. A drain can have a deadline, at which all remaining allocations are stopped. If this
-    /// field is true, reaching the deadline now would leave the service with one replica fewer.
+    /// Whether the allocation is a service's replica that has no replacement on another node yet.
+    /// If true, stopping it now, as the drain's deadline would, leaves the service one replica
+    /// short.
     #[serde(default)]
     pub alone: bool,
 }
@@ -202,8 +201,8 @@ pub struct DrainRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline: Option<String>,
     /// Whether to move the data of named volumes to other nodes together with their jobs. If true,
-    /// all named volumes move, except those that job files mark as `disposable`. If false, only the
-    /// volumes that job files mark with `move: auto` move.
+    /// all named volumes move, except caches that job files mark as `disposable`. If false, only
+    /// the volumes that job files mark with `move: auto` move.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub move_volumes: bool,
 }

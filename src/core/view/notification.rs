@@ -129,8 +129,8 @@ pub struct PutReceiver {
     /// The minimum time between two notifications about changes in the same group of alerts
     /// [default: 30s].
     pub group_interval: Option<String>,
-    /// The time after which a notification is sent again [default: 4h; 1m for receivers of the
-    /// types alertmanager and heartbeat].
+    /// How often a notification is sent again while its alerts keep firing [default: 4h; 1m for
+    /// receivers of the types alertmanager and heartbeat].
     pub repeat_interval: Option<String>,
 }
 
@@ -162,7 +162,7 @@ pub struct ReceiverRow {
     pub group_wait: String,
     /// The minimum time between two notifications about changes in the same group of alerts.
     pub group_interval: String,
-    /// The time after which a notification is repeated.
+    /// How often a notification is sent again while its alerts keep firing.
     pub repeat_interval: String,
     /// The number of alerts for which a notification still has to be sent to the receiver. The
     /// notification can say that the alert is firing, or that the alert is resolved. The number
@@ -185,8 +185,9 @@ pub struct ReceiverRow {
 
 open_enum! {
     /// Whether notifications about alerts reach a receiver. `unused`: nothing was delivered to the
-    /// receiver yet. `healthy`: deliveries succeed. `failing`: deliveries fail. `paused`:
-    /// deliveries were paused when the cluster's state was restored from a snapshot.
+    /// receiver yet. `healthy`: deliveries succeed. `failing`: deliveries fail. `paused`: the
+    /// cluster was restored from another cluster's snapshot, and sends nothing so that the two
+    /// don't send the same alerts; `orch snapshot resume` ends the pause.
     ReceiverState {
         /// No notification was delivered to the receiver yet.
         Unused = "unused",

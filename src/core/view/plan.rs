@@ -46,15 +46,15 @@ pub struct JobPlan {
     pub unplaced: Option<Unplaced>,
     /// Warnings, for example that no node fits the job.
     pub warnings: Vec<String>,
-    /// The job's named volumes of which the cluster has no record yet. Such a volume normally
-    /// starts empty. But if the job's node already has an unrecorded volume of the same name, the
-    /// job uses that volume and its data.
+    /// The job's named volumes that are new to the cluster. Such a volume starts empty, unless the
+    /// job's node already has a volume of that name that orch does not know about. The job then
+    /// uses that volume and its data.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub new_volumes: Vec<String>,
-    /// The container image that the job would run on each node. The list covers the nodes on which
-    /// the first replicas would be placed. If the plan has no node for the replicas, or the job is
-    /// a workflow, the list instead covers the nodes that could run the job. Some image names are
-    /// looked up in a registry at every start of a task. Those images are not listed.
+    /// The container image that the job would run on each node. The list covers the nodes that
+    /// would get the first replicas. For a workflow, or if replicas can't be placed, it covers the
+    /// nodes that could run the job. An image is left out if a registry is asked for it at every
+    /// start of a task.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub images: Vec<PlannedImage>,
 }

@@ -28,8 +28,8 @@ pub struct PutPool {
     pub grow_after: Option<String>,
     /// How long a node must be unneeded before orch drains it to shrink the pool [default: 5m].
     pub shrink_after: Option<String>,
-    /// The time limit for a requested node to join the cluster. The same limit applies when orch
-    /// waits for a node to stop, and when orch waits for a lost node to reconnect [default: 10m].
+    /// How long orch waits for a requested node to join the cluster, for a node to stop, or for a
+    /// lost node to reconnect [default: 10m].
     pub boot_timeout: Option<String>,
     /// How long the drain of an unneeded node may take before orch cancels the drain
     /// [default: 10m].
@@ -69,8 +69,8 @@ pub struct PoolRow {
     pub grow_after: String,
     /// How long a node must be unneeded before orch drains it to shrink the pool.
     pub shrink_after: String,
-    /// The time limit for a requested node to join the cluster. The same limit applies when orch
-    /// waits for a node to stop, and when orch waits for a lost node to reconnect.
+    /// How long orch waits for a requested node to join the cluster, for a node to stop, or for a
+    /// lost node to reconnect.
     pub boot_timeout: String,
     /// How long the drain of an unneeded node may take before orch cancels the drain.
     pub drain_timeout: String,
@@ -78,7 +78,7 @@ pub struct PoolRow {
     pub growth: String,
     /// An explanation of why the pool is removing nodes, or why it is not.
     pub shrinking: String,
-    /// Warnings about what needs an operator.
+    /// Warnings about problems of the pool that an operator must fix.
     pub warnings: Vec<String>,
 }
 

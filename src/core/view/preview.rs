@@ -20,9 +20,8 @@ pub struct PreviewSettings {
     /// project of the source].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub like: Option<String>,
-    /// The quota of each preview's project [default: cpu=2,memory=4Gi,replicas=20,jobs=20]. Where
-    /// the template project's quota is lower than one of these default values, the lower value
-    /// becomes the default.
+    /// The quota of each preview's project [default: cpu=2,memory=4Gi,replicas=20,jobs=20]. Each of
+    /// these defaults is capped at the template project's own quota for that resource.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max: Option<String>,
     /// How long a preview is kept after the last commit to the preview's branch [default: 3d].
@@ -39,29 +38,29 @@ pub struct PreviewSettings {
     /// Whether scheduled workflows also run on their schedules in previews.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub schedules: bool,
-    /// Whether the secrets of the template project are copied to each preview. This is allowed only
-    /// if the template project is not the project that owns the source (the Git repository).
+    /// Whether the secrets of the template project are copied to each preview. Every branch with a
+    /// preview can then read them. So `like` must name a separate template project, not the project
+    /// that owns the source.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub secrets: bool,
 }
 
 /// The status of the preview of one Git branch. A preview is a temporary project that runs the jobs
-/// of one branch. Previews are configured on a source. A source is an object that tells the cluster
-/// to deploy job files from a Git repository. The source has a pattern for the names of the
-/// branches that get a preview. Each matching branch has a row. To deploy a branch, orch creates a
-/// separate source for that branch in the preview's project.
+/// of one branch. You turn previews on in a source, which tells the cluster to deploy job files
+/// from a Git repository. Each branch that matches the source's pattern has a row. orch deploys the
+/// branch through a second source, which it creates in the preview's project.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct PreviewRow {
     /// The branch's name.
     pub branch: String,
-    /// The name of the preview's temporary project. In this project, the source that deploys the
-    /// branch has the same name as the source on which the previews are configured.
+    /// The name of the preview's temporary project. The source that orch creates in this project
+    /// has the same name as the original source.
     pub project: String,
     /// The ID of the branch's newest commit.
     pub commit: String,
     /// The preview's state. While the preview exists, this is the state of the source that deploys
     /// the branch into the preview's project. If the branch currently has no preview, the value is
-    /// `waiting`, `refused` or `ended`.
+    /// `waiting` (not created yet), `refused` (see `message`) or `ended` (expired or deleted).
     pub state: SourceRowState,
     /// The reason why the preview is in its current state.
     pub message: String,

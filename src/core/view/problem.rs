@@ -15,8 +15,8 @@ pub struct ProblemDetails {
     pub status: u16,
     /// What is wrong with this request, and what to do about it.
     pub detail: String,
-    /// A stable code: `not_found`, `conflict`, `invalid`, `too_large`, `key_reused`,
-    /// `name_taken`, `no_leader`, `outcome_unknown`, `stopping`, …
+    /// A stable, machine-readable code for the kind of error: `not_found`, `conflict`, `invalid`,
+    /// `too_large`, `key_reused`, `name_taken`, `no_leader`, `outcome_unknown`, `stopping`, …
     pub code: String,
     /// A machine-readable code for the specific reason why a change was refused, such as
     /// `tree_not_empty`. Only some refusals have one.

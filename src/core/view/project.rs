@@ -15,7 +15,8 @@ use crate::open_enum::open_enum;
 pub const ALL_PROJECTS: &str = "*";
 
 /// A project, as the API returns it. A project is a namespace that owns jobs, secrets, variables
-/// and volumes. It has its own quota, and gives roles to API tokens.
+/// and volumes. It has its own quota. An API token can have a role (a set of permissions) in the
+/// project.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ProjectRow {
     /// The project's name.
@@ -59,10 +60,10 @@ pub struct ProjectRow {
     /// resources that its quota guarantees. When the remaining capacity is shared out, a project
     /// with a higher weight gets more.
     pub weight: u32,
-    /// How much of the cluster the project reserves, adjusted for the project's weight. For each
-    /// resource, orch divides the amount that the project reserves by the cluster's total. The
-    /// largest result, divided by the setting `weight`, is the share. When replicas of equal
-    /// priority wait for a node, the project with the lowest share goes first.
+    /// How much of the cluster the project reserves, adjusted for the project's weight. It is the
+    /// largest fraction that the project reserves of any one of the cluster's resources, divided by
+    /// `weight`. When replicas of equal priority wait for a node, those of the project with the
+    /// lowest share are placed first.
     pub share: f64,
     /// For each resource, how much the project reserves and how much it may reserve. The keys are
     /// `cpu`, `memory`, `disk`, `gpu`, `replicas`, `jobs`, `volumes`, `messages` (bytes stored in
@@ -115,8 +116,8 @@ pub struct QuotaRow {
     /// The amount that is reserved now.
     pub reserved: f64,
     /// The amount that the project reserves beyond its guarantee. orch may stop (preempt) the
-    /// replicas that exceed the guarantee, to make room for other replicas. Reported only for
-    /// `cpu`, `memory`, `disk` and `gpu`.
+    /// replicas that exceed the guarantee, for example to meet another project's guarantee.
+    /// Reported only for `cpu`, `memory`, `disk` and `gpu`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub borrowed: Option<f64>,
     /// The project's guarantee for this resource, as it is configured.
@@ -148,9 +149,9 @@ pub struct ProjectStatus {
     /// The names of the admission policies that apply to the project's jobs. Such a policy has
     /// rules that a job must meet to be accepted.
     pub policies: Vec<String>,
-    /// The host names, URL paths, volumes and networks that this project may use. Each one is
-    /// either owned by this project, or shared with this project by another project. Shared entries
-    /// are listed first. If the list is long, some entries that are not shared are left out.
+    /// The host names, URL paths, volumes and networks that this project may use. The project owns
+    /// each one, or another project shares it with this project. Shared entries come first. At most
+    /// 1000 entries are listed; `more_names` counts the rest.
     #[serde(default)]
     pub names: Vec<NameRow>,
     /// The number of further host names, paths, volumes and networks that the project owns, but
@@ -164,9 +165,9 @@ pub struct ProjectStatus {
     pub exceptions: Vec<ExceptionRow>,
 }
 
-/// A name and the project that owns the name, in the status of a project. The name can be a host
-/// name, a URL path, or the name of a volume, a network or a shared job. Only one project can own a
-/// name. Other projects can use the name only if the owner shares the name.
+/// A host name, URL path, volume, network or shared job, and the project that owns its name. Only
+/// one project can own a name, and other projects can use it only if the owner shares it. These
+/// rows are part of a project's status.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NameRow {
     /// The kind of the name.
@@ -261,12 +262,12 @@ pub struct WaitingJob {
     pub reason: String,
 }
 
-/// An amount of a resource, in a request to create or change a project. It is either a number of
-/// cores, bytes or items, or a text as in job files, for example `8Gi`.
+/// An amount of a resource, in a request to create or change a project. It is either a number (of
+/// cores, of bytes, or a count such as replicas), or a text as in job files, for example `8Gi`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(untagged)]
 pub enum Amount {
-    /// The amount as a number of cores, bytes or items.
+    /// The amount as a number: of cores, of bytes, or a count such as replicas.
     Number(f64),
     /// The amount as a text, written as in job files, for example `8Gi`.
     Text(String),
@@ -395,15 +396,15 @@ pub struct ProjectUsage {
 /// multiplied by hours. For example, 2 cores for 3 hours are 6 core hours.
 #[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 pub struct Hours {
-    /// Reserved core hours.
+    /// The CPU that was reserved, in cores multiplied by hours.
     pub core_hours: f64,
-    /// Used core hours.
+    /// The CPU that was used, in cores multiplied by hours.
     pub core_hours_used: f64,
-    /// Reserved GiB hours of memory.
+    /// The memory that was reserved, in GiB multiplied by hours.
     pub memory_gib_hours: f64,
     /// The memory that was used, in GiB multiplied by hours.
     pub memory_gib_hours_used: f64,
-    /// GPU hours.
+    /// The GPUs that were reserved, in devices multiplied by hours.
     pub gpu_hours: f64,
     /// The cost of the reserved resources, at the hourly prices that an operator has set in the
     /// cluster-wide variable `orch/prices`.
