@@ -167,18 +167,19 @@ pub struct Whoami {
     /// The only project where the caller's token is valid.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
-    /// The project that the caller's commands should use when they name no project. Present only if
-    /// the caller has no access to the project named `default`, which commands normally use.
+    /// The project for a client to use when the user names none. Present only if the caller has no
+    /// access to the usual project, `default`, and has roles in exactly one other project.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default_project: Option<String>,
-    /// All permissions of the caller, for example `read:job`.
+    /// The permissions that the caller has in the whole cluster, for example `read:job`. If the
+    /// caller's token is limited to one project, these are its permissions in that project.
     pub permissions: Vec<String>,
-    /// The projects that list the caller as a member. Each key is a project, and its value is the
-    /// caller's role in that project.
+    /// The projects in which the caller has a role, as a member or through a role binding. Each key
+    /// is a project. The value is the caller's role there, or several roles separated by commas.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub member_of: std::collections::BTreeMap<String, String>,
-    /// All permissions of the caller in each project that lists the caller as a member. The key is
-    /// the project's name.
+    /// All permissions of the caller in each project where it has a role, as a member or through a
+    /// role binding. The key is the project's name.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub permissions_in: std::collections::BTreeMap<String, Vec<String>>,
     /// The groups to which the logged-in user belongs, for example `group:sso/ops`. Use this form
@@ -233,6 +234,7 @@ pub struct CanReply {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SessionOpened {
     /// The half of the session's credential that later requests must send in the header
-    /// `Orch-Session`. The other half is in the cookie, and a request needs both.
+    /// `Orch-Session`. The other half is in the cookie. A request needs both, so that a program
+    /// which gets only the cookie can't use the session.
     pub session: String,
 }

@@ -11,7 +11,7 @@ use super::time::Time;
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ReadAccessLog {
-    /// The project [default: default].
+    /// The job's project [default: the project `default`].
     pub project: Option<String>,
     /// Only requests to the replica with this number.
     pub index: Option<u32>,

@@ -21,8 +21,7 @@ pub struct AdviceQuery {
     /// [default: 8d].
     pub history: Option<String>,
     /// How long a job's usage must have been measured before the job gets advice. The default is
-    /// 1d. If the parameter `history` selects less than a day of measurements, the default is the
-    /// value of `history`.
+    /// 1d, or the value of the parameter `history` if that is shorter.
     pub min_history: Option<String>,
 }
 
@@ -129,9 +128,9 @@ pub struct ResizeRequest {
     /// version is another one.
     pub if_version: u64,
     /// The creation time that you expect the job to have. The request is refused if the job was
-    /// created at another time. This protects a job that was deleted and then created again under
-    /// the same name. The version alone can't identify such a job, because the new job's version
-    /// numbers start over.
+    /// created at another time. This keeps you from resizing a new job that has the name of a
+    /// deleted one. `if_version` alone can't tell the two apart, because version numbers start
+    /// over.
     pub if_created_at: Option<Time>,
     /// The tasks that change.
     pub tasks: Vec<TaskResize>,

@@ -19,7 +19,7 @@ pub struct AlertRow {
     pub name: String,
     /// The project to which the alert belongs. Null if the alert concerns the cluster as a whole.
     pub project: Option<String>,
-    /// The identifier of the alert within its project.
+    /// The alert's ID within its project: a hash of the alert's rule and labels.
     pub fingerprint: String,
     /// The alert's state. A current alert is `pending` or `firing`. The state `resolved` appears
     /// only when you test a rule file against past metrics.

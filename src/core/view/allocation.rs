@@ -32,7 +32,7 @@ pub struct AllocationRow {
     pub adopted_task_id: Option<String>,
     /// The node; absent if the replica is not placed.
     pub node: Option<String>,
-    /// The version of the job.
+    /// The version of the job that the allocation runs.
     pub version: u64,
     /// The allocation's state.
     pub state: AllocationState,
@@ -57,9 +57,9 @@ pub struct AllocationRow {
     /// The container ID of the allocation's first task, or `pid:N` for a process.
     pub container_id: Option<String>,
     /// The ports at which clients reach the allocation. Each key is a port's name in the job file,
-    /// and the value is the port number. Usually this is a port on the node. It is the port inside
-    /// the container if the allocation uses only cluster networks. A cluster network is an overlay
-    /// network that spans nodes.
+    /// and the value is the port number. Usually this is a port on the node. If the port is reached
+    /// only on a cluster network (an overlay network across nodes), it is the port inside the
+    /// container.
     pub ports: BTreeMap<String, u16>,
     /// The node's address, at which the allocation's ports are published.
     pub address: Option<String>,
@@ -67,16 +67,15 @@ pub struct AllocationRow {
     /// nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network_address: Option<String>,
-    /// The address of each port that has an address other than the node's. Each key is a port's
-    /// name in the job file. The value is the address at which clients reach that port.
+    /// The IP addresses of the ports that are not reached at the node's address, by port name. Such
+    /// a port has its own address in the job file, or is on an overlay network.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub port_addresses: BTreeMap<String, String>,
     /// The total restarts of all tasks of the allocation.
     pub restarts: u32,
-    /// The replica's total number of restarts, counted over this allocation and the replica's
-    /// earlier allocations that ran the same version of the job. Rescheduling the replica also
-    /// counts as a restart. Absent if all of these restarts happened in this allocation. Also
-    /// absent if this allocation has ended.
+    /// How often the replica was restarted or rescheduled while running this version of the job, in
+    /// this allocation and in earlier ones. Absent if the number is the same as in the field
+    /// `restarts`, or if this allocation has ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replica_restarts: Option<u32>,
     /// The latest start time among the allocation's tasks. Absent until all of the tasks have
@@ -254,9 +253,9 @@ pub struct NoteRow {
 /// One entry in the response to a request for logs, sent as one line of `application/x-ndjson`.
 /// Usually the entry is a line of a task's output. Other entries have a notice in the field `note`,
 /// or an error in the field `error`. If an allocation's output can't be read completely, the last
-/// entry for that allocation is an error. If a log no longer exists, the response still has the
-/// log's last lines, because the servers keep a copy of them. These copied lines have no timestamp
-/// or stream name, and are followed by an error.
+/// entry for that allocation is an error. If a log no longer exists, the response may still have
+/// its last lines, which the servers keep, for example after a failure. These lines have no
+/// timestamp or stream name. An error entry follows them, and says why the rest is missing.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub struct LogLine {
     /// The line's timestamp: RFC 3339 with nanoseconds.
@@ -297,9 +296,9 @@ pub struct LogLine {
     /// The request asks for such surrounding lines with the parameter `before` or `after`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub context: bool,
-    /// Whether a search of the log has skipped lines of this task directly before this line. Set
-    /// only if the request also asked for the lines around each match, with the parameter `before`
-    /// or `after`.
+    /// Whether lines of this task were left out directly before this line, because they don't match
+    /// the request's search. Set only if the request asked for the lines around each match, with
+    /// the parameter `before` or `after`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub gap: bool,
     /// Which part of the log was left out of the response. `earlier`: lines before the returned

@@ -58,7 +58,9 @@ pub struct AnomalyRow {
     pub expected_low: f64,
     /// The highest value that was expected when the anomaly was detected.
     pub expected_high: f64,
-    /// Whether the measured value and the expected range are averages over an hour.
+    /// Whether the anomaly was found in the metric's moving average over an hour, instead of in a
+    /// single measurement. If true, `value`, `expected_low` and `expected_high` refer to that
+    /// average.
     pub hourly_average: bool,
     /// The time when the anomaly began. This is the start of the first measured interval in which
     /// the metric was outside its expected range.

@@ -20,7 +20,7 @@ pub struct ArtifactSet {
     /// step's `matrix` values. Absent if the step has no matrix.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cell: Option<u32>,
-    /// The stored files and symbolic links, by path.
+    /// The stored files and symbolic links, ordered by path.
     pub files: Vec<ArtifactFile>,
     /// Whether this entry lists only some of the step's files. To get all files, download the
     /// artifacts as a tar archive.
@@ -50,7 +50,7 @@ pub struct ArtifactFile {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ListArtifacts {
-    /// The project [default: default].
+    /// The workflow's project [default: the project `default`].
     pub project: Option<String>,
     /// Only the artifacts of this step.
     pub step: Option<String>,
@@ -70,7 +70,7 @@ pub struct ListArtifacts {
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct DownloadArtifacts {
-    /// The project [default: default].
+    /// The workflow's project [default: the project `default`].
     pub project: Option<String>,
     /// The step.
     pub step: String,

@@ -21,11 +21,11 @@ pub struct AuditRow {
     /// The server that wrote the row.
     pub server: String,
     /// The kind of the row. `request` records a request to the REST API. `call` records a gRPC call
-    /// by a server, agent or proxy. The other kinds are about the audit log itself. `file` begins
-    /// each log file. `torn` reports that the previous row is incomplete, because the server was
-    /// killed while writing that row. `lost` reports that rows are missing, because they could not
-    /// be written or were cut off from the log. `altered` reports that another program has moved,
-    /// removed or changed a log file.
+    /// by a server, agent or proxy. The other kinds are about the audit log itself. A row of the
+    /// kind `file` is the first row of each log file. `torn` reports that the previous row is
+    /// incomplete, because the server was killed while writing that row. `lost` reports that rows
+    /// are missing, because they could not be written or another program has deleted them.
+    /// `altered` reports that another program has moved, removed or changed a log file.
     pub kind: AuditRowKind,
     /// The name of the caller. Usually this is the name of the caller's API token. It is
     /// `everybody` for a request without a token. If the caller is a server, agent or proxy, it is
@@ -64,14 +64,13 @@ pub struct AuditRow {
     /// cluster, this is the entry that admitted the new member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub index: Option<u64>,
-    /// The number of refused requests, if this row summarizes several such requests. If this row
-    /// reports that rows are missing from the audit log, this is the number of missing rows. Absent
-    /// if the number is 1.
+    /// How many refused requests this row stands for, if the server has combined several into one
+    /// row. In a row of the kind `lost`, how many rows are missing from the audit log. Absent if
+    /// the number is 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub count: Option<u64>,
-    /// The time of the last refused request, if this row summarizes several such requests. If this
-    /// row reports that rows are missing from the audit log, this is the time of the last missing
-    /// row.
+    /// The time of the last refused request, if the server has combined several into this row. In a
+    /// row of the kind `lost`, the time of the last row that is missing from the audit log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<Time>,
     /// The hash of the last row of the previous log file. Present only in the row that begins a
@@ -102,8 +101,9 @@ impl AuditRow {
 open_enum! {
     /// What a row of the audit log records. `request`: an API request. `call`: a gRPC call by a
     /// server, agent or proxy. `file`: the beginning of a log file. `torn`: the previous row was
-    /// being written when the server was killed. `lost`: rows could not be written, or were cut
-    /// off. `altered`: another program has moved, removed or changed a log file.
+    /// being written when the server was killed. `lost`: rows could not be written, or another
+    /// program has deleted them. `altered`: another program has moved, removed or changed a log
+    /// file.
     AuditRowKind {
         /// The row records a request to an API.
         Request = "request",
@@ -115,7 +115,7 @@ open_enum! {
         /// of writing the previous row.
         Torn = "torn",
         /// The row reports that other rows are missing from the audit log. Those rows could not be
-        /// written, or were cut off from the log.
+        /// written, or another program has deleted them.
         Lost = "lost",
         /// The row reports that a program other than the server has moved, removed or changed a
         /// file of the audit log.

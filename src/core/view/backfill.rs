@@ -27,8 +27,8 @@ pub struct StartBackfill {
     /// Whether to run every step, even one that could reuse the cached result of an earlier run.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub no_cache: bool,
-    /// Values for the workflow's inputs, by name. They override the values that the workflow's
-    /// trigger sets.
+    /// Values for the workflow's inputs, by name. Inputs are the parameters of a run. These values
+    /// override those that the job file sets under `trigger`.
     #[serde(default)]
     #[schema(value_type = Object)]
     pub inputs: BTreeMap<String, Value>,

@@ -42,28 +42,28 @@ pub struct BackupSettings {
     pub keep: Option<String>,
     /// How many of the newest snapshots of each volume are kept, however old they are [default: 3].
     pub keep_last: Option<u32>,
-    /// For how many of the most recent weeks the backup keeps the week's last snapshot. Weeks
-    /// without a snapshot don't count. This setting needs the cluster's storage format 5. A cluster
-    /// has that format once all its servers run release 0.5 or later.
+    /// The number of weekly snapshots to keep. For example, 8 keeps the last snapshot of each of
+    /// the last 8 weeks that have snapshots. Works only once all servers run orch 0.5 or later
+    /// (storage format 5).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep_weekly: Option<u32>,
-    /// For how many of the most recent months the backup keeps the month's last snapshot. Months
-    /// without a snapshot don't count. This setting needs the cluster's storage format 5. A cluster
-    /// has that format once all its servers run release 0.5 or later.
+    /// The number of monthly snapshots to keep. For example, 6 keeps the last snapshot of each of
+    /// the last 6 months that have snapshots. Works only once all servers run orch 0.5 or later
+    /// (storage format 5).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep_monthly: Option<u32>,
-    /// For how many of the most recent years the backup keeps the year's last snapshot. Years
-    /// without a snapshot don't count. This setting needs the cluster's storage format 5. A cluster
-    /// has that format once all its servers run release 0.5 or later.
+    /// The number of yearly snapshots to keep. For example, 3 keeps the last snapshot of each of
+    /// the last 3 years that have snapshots. Works only once all servers run orch 0.5 or later
+    /// (storage format 5).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep_yearly: Option<u32>,
     /// Shell commands to run before volumes are saved, for example to dump a database. Each key is
     /// the name of a job. The value is the command, which runs in every replica of that job before
     /// the job's volumes are saved.
     pub before: BTreeMap<String, String>,
-    /// Whether to save all volumes without pausing the jobs that use them. If false, the backup
-    /// makes a local copy of each volume before the upload. To get a consistent copy, the backup
-    /// briefly pauses the job that uses the volume.
+    /// Whether to upload all volumes without pausing the jobs that use them. This is safe only for
+    /// files that don't change. If false, the backup briefly pauses each job to make a consistent
+    /// local copy of its volumes, and uploads that copy.
     pub live: bool,
     /// The names of volumes to save without pausing the jobs that use them. Each of these volumes
     /// gets a separate snapshot. If the backup saves the volumes of all projects, a name can have
@@ -73,8 +73,8 @@ pub struct BackupSettings {
     /// The names of the volumes that the backup does not save.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub exclude_volumes: Vec<String>,
-    /// The time limit for each shell command that runs before volumes are saved, such as a database
-    /// dump. The setting `before` lists those commands [default: the time limit of the whole run].
+    /// The time limit for each command in the setting `before`, such as a database dump [default:
+    /// the setting `timeout`, which limits the whole run].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub before_timeout: Option<String>,
     /// How long a job may be paused while its volumes are copied. If copying takes longer, the job
@@ -93,8 +93,9 @@ pub struct BackupSettings {
 pub struct PutBackup {
     /// The backup's settings.
     pub settings: BackupSettings,
-    /// The password of the restic repository. The cluster does not store the password itself. It
-    /// stores the repository's key instead, in encrypted form.
+    /// The password of the restic repository. The cluster does not store the password. It stores
+    /// only the repository's encryption key, which the password unlocks, and keeps that key
+    /// encrypted.
     pub password: Option<String>,
     /// S3's access key ID.
     pub access_key_id: Option<String>,
@@ -115,7 +116,7 @@ pub struct BackupRow {
     pub name: String,
     /// The backup's project.
     pub project: String,
-    /// The backup's settings, with all defaults.
+    /// The backup's settings, with defaults filled in for those that were left out.
     pub settings: BackupSettings,
     /// The user or token on whose behalf the backup runs. This is the last caller who supplied the
     /// repository's password when creating or replacing the backup. Not set if that caller is
@@ -139,7 +140,7 @@ pub struct BackupRow {
     /// The volumes that the backup saves. A volume has one row for each node that holds data of the
     /// volume. The row whose data was saved longest ago comes first.
     pub volumes: Vec<BackupVolumeRow>,
-    /// Warnings about what the backup does not protect.
+    /// Warnings about the backup, for example about volumes that it does not save.
     pub warnings: Vec<String>,
     /// The volumes that seem to have lost data. A volume is listed if a run of the backup found the
     /// volume much smaller than in earlier snapshots. The field `warnings` also has a message about
@@ -175,11 +176,11 @@ pub struct BackupLossRow {
 open_enum! {
     /// The state of a scheduled backup. `pending`: the backup has not run yet. `running`: a run is
     /// in progress. `succeeded`, `failed`: the outcome of the last run. `late`: a run is overdue.
-    /// `paused`: the backup waits until you start a run by hand, so that you can restore data
-    /// first. A new backup starts in this state if its repository already has snapshots under the
-    /// backup's name. So does a backup that was recreated by a restore of the cluster's state.
-    /// `suspended`: no run starts, because whoever set up the backup no longer has a valid token or
-    /// a required permission.
+    /// `paused`: no scheduled run starts until you start a run by hand, which gives you time to
+    /// restore data first. A new backup is paused if its repository already has snapshots from a
+    /// backup of the same name. A backup is also paused if it was recreated by a restore of the
+    /// cluster's state. `suspended`: no run starts, because whoever set up the backup no longer has
+    /// a valid token or a required permission.
     BackupState {
         /// The backup has not run yet.
         Pending = "pending",
@@ -228,9 +229,9 @@ pub struct BackupRunRow {
     /// A warning from the run, for example that a volume seems to have lost data, or that the
     /// removal of old snapshots was postponed.
     pub warning: Option<String>,
-    /// The expired snapshots that the run has removed, if any. This field needs the cluster's
-    /// storage format 5. A cluster has that format once all its servers run release 0.5 or later.
-    /// With an older format, the run's field `warning` reports the removed snapshots in words.
+    /// The expired snapshots that the run has removed, if any. Set only once all servers run orch
+    /// 0.5 or later (storage format 5). Until then, the run's field `warning` reports the removed
+    /// snapshots in words.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub removed: Option<BackupRemovedRow>,
 }
@@ -337,9 +338,9 @@ pub struct BackupSnapshotRow {
     pub may_be_torn: bool,
     /// The size of the snapshot's contents, in bytes.
     pub bytes: u64,
-    /// Whether the snapshot was taken from data that this cluster does not have now. True if
-    /// another cluster made the snapshot. Also true if a saved volume has since been reset or
-    /// removed on the node where the snapshot was taken.
+    /// Whether the snapshot comes from a volume that this cluster no longer has, or never had.
+    /// True if a saved volume has since been reset or removed on the node where the snapshot was
+    /// taken. Also true if another cluster made the snapshot.
     pub earlier: bool,
     /// The ID of the cluster that made the snapshot. Absent if the snapshot was made by an agent
     /// older than version 0.5.0, which does not record the ID.
@@ -377,13 +378,12 @@ pub struct RestoreBackup {
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct RestoreBackupQuery {
-    /// The backup's project [default: default].
+    /// The backup's project [default: the project `default`].
     pub project: Option<String>,
     /// Whether to answer with 202 as soon as the cluster has recorded the request, instead of
-    /// waiting until the volume is restored. This needs the cluster's storage format 5. A cluster
-    /// has that format once all its servers run release 0.5 or later. Until then, servers of
-    /// release 0.5 or later ignore the parameter, and servers of release 0.4.0 or older answer with
-    /// status 400.
+    /// waiting until the volume is restored. Works only once all servers run orch 0.5 or later
+    /// (storage format 5). Until then, an upgraded server ignores the parameter, and a server with
+    /// orch 0.4.0 or older answers with status 400.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub detach: bool,
 }
@@ -434,17 +434,16 @@ pub struct BackupProject {
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct RunBackup {
-    /// The backup's project [default: default].
+    /// The backup's project [default: the project `default`].
     pub project: Option<String>,
     /// The name of a volume from which data was deleted on purpose. When a volume suddenly has much
     /// less data, the backup reports a loss, and keeps the last snapshot from before the loss. If
     /// you name the volume here, the snapshots from before the loss can expire.
     pub accept_loss: Option<String>,
-    /// Whether to allow the removal of old snapshots that the backup keeps until you confirm. If
-    /// true, the backup applies its current retention settings to all of its snapshots, even to
-    /// snapshots that other clusters made. A backup also stops removing old snapshots while some
-    /// snapshots are missing from the repository. If true, you accept that the missing snapshots
-    /// are lost, and the removal continues.
+    /// Whether to confirm that old snapshots may be removed. A backup waits for this confirmation
+    /// after you shorten its retention, or when snapshots are missing from the repository. If true,
+    /// you accept that the missing snapshots are lost, and the current retention applies to all of
+    /// the backup's snapshots, even to those that other clusters made.
     #[serde(default)]
     pub accept_expiry: bool,
 }
@@ -453,7 +452,7 @@ pub struct RunBackup {
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct RemoveBackupSnapshot {
-    /// The backup's project [default: default].
+    /// The backup's project [default: the project `default`].
     pub project: Option<String>,
     /// The snapshot's ID.
     pub id: String,

@@ -9,8 +9,9 @@ use super::query::ConsistencyChoice;
 use super::time::Time;
 
 /// One row of a report on spending. It covers a project, a workflow, one run of a workflow, or one
-/// step. Spending is counted in named amounts. The amount `cost` is money. Steps can report other
-/// amounts, such as `tokens`. A budget sets limits on these amounts.
+/// step. Each kind of spending has a name, and is called an amount. The amount `cost` is money.
+/// Steps can report other amounts that they use up, such as `tokens`. A budget sets limits on these
+/// amounts.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 pub struct Spending {
     /// The project.
@@ -24,9 +25,9 @@ pub struct Spending {
     /// The amounts spent, by name: `cost`, and any amounts that steps have reported, such as
     /// `tokens`.
     pub spent: BTreeMap<String, f64>,
-    /// How much more the running steps are expected to spend. Each key is the name of an amount,
-    /// such as `cost`. The value is the estimate for the running steps, minus what those steps have
-    /// already spent.
+    /// The part of the budget that is set aside for running steps: what they are estimated to
+    /// spend, minus what they have already spent. Each key is the name of an amount, such as
+    /// `cost`.
     pub reserved: BTreeMap<String, f64>,
     /// The budget's limit for each amount, by the amount's name. Empty if there is no budget.
     pub limits: BTreeMap<String, f64>,
@@ -36,9 +37,9 @@ pub struct Spending {
     pub message: String,
 }
 
-/// The response that reports what the runs of workflows have cost. Spending is counted in named
-/// amounts. The amount `cost` is money. Steps can report other amounts, such as `tokens`. The lists
-/// in the report are ordered by cost, highest first.
+/// The response that reports what the runs of workflows have cost. Each kind of spending has a
+/// name, and is called an amount. The amount `cost` is money. Steps can report other amounts that
+/// they use up, such as `tokens`. The lists in the report are ordered by cost, highest first.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct CostReport {
     /// The start of the reported period: the requested start time, rounded down to midnight UTC.

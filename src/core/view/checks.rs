@@ -12,7 +12,7 @@ use crate::model::deployment::Deployment;
 /// the new version. A step can shift traffic, pause, or compare the new version with the old one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeploymentSteps {
-    /// All steps, for example `traffic 5%`.
+    /// A short text for each of the deployment's steps, in order, for example `traffic 5%`.
     pub all: Vec<String>,
     /// The number of steps that are done.
     pub done: usize,

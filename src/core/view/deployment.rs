@@ -36,8 +36,7 @@ pub struct DeploymentRow {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
     /// The reason why the deployment failed. Present only if the job was then reverted to an
-    /// earlier version. The field `reason` describes both the failure and the revert, while this
-    /// field describes only the failure.
+    /// earlier version. It is the text of the field `reason` without the part about the revert.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<String>,
     /// The deployment's progress, counted in replicas. Absent if the job has a newer deployment.
@@ -164,8 +163,8 @@ impl Default for AbortRequest {
 #[serde(deny_unknown_fields)]
 pub struct RollbackRequest {
     /// The version to roll back to [default: the last healthy version that differs from the current
-    /// one]. Several jobs can be submitted together as a release. If a release failed and was
-    /// undone, the version from that release is never chosen as the default.
+    /// one]. The default skips versions from a release (a set of jobs submitted together) that
+    /// failed and was undone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
 }

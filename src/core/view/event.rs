@@ -21,19 +21,26 @@ pub struct EventRow {
     pub kind: EventRowKind,
     /// What happened. The possible values depend on the kind of object that the event is about.
     ///
-    /// - Jobs: `created`, `updated`, `scaled`, `stopped`, `completed`, `failed`, `purged`,
-    ///   `reverted`, `rolled back`, `restarted`, `configured`; with `autoscale` also `autoscaled`.
-    /// - Deployments: `started`, `step`, `promoted`, `paused`, `resumed`, `successful`, `failed`,
-    ///   `superseded`.
-    /// - Allocations: `placed`, `stopping`, `status`, `health`, `exited`, `oom`, `restarted`,
-    ///   `message`, `removed`, `moving`, `gave up`.
-    /// - Nodes: `joined`, `registered`, `state`, `eligibility`, `draining`, `removed`.
+    /// - Jobs: `created`, `updated`, `scaled`, `autoscaled`, `resized`, `stopped`, `completed`,
+    ///   `failed`, `purged`, `reverted`, `rolled back`, `restarted`, `configured` (its variables
+    ///   changed), `secret changed`, `image changed`, `dependency changed`; for a Mesos framework
+    ///   also `subscribed`, `disconnected`.
+    /// - Deployments: `started`, `step` (a step began or ended), `promoted`, `paused`, `resumed`,
+    ///   `successful`, `failed`, `superseded`.
+    /// - Allocations: `placed`, `stopping`, `exited`, `oom`, `restarted`, `removed`, `moving`,
+    ///   `gave up` (it is not rescheduled). `status`, `health` and `message` mean that this
+    ///   property changed.
+    /// - Nodes: `joined`, `registered` (its agent registered again), `state` (its state changed),
+    ///   `eligibility` (new replicas were allowed or forbidden), `draining`, `removed`.
     /// - Variables: `written`, `deleted`.
-    /// - Runs: `created`, `step`, `waiting`, `due`, `paused`, `resumed`, `cancelling`, `ended`,
-    ///   `refused`.
+    /// - Runs of workflows: `created`, `step` (a step ended), `waiting`, `due` (orch checks whether
+    ///   the run can continue, for example after a timer), `budget` (a budget reached a threshold
+    ///   or was raised), `paused`, `resumed`, `cancelling`, `ended`, `refused` (a trigger could not
+    ///   start a run).
     /// - Projects: `created`, `changed`, `started`, `paused`, `completed`, `deleting`, `deleted`,
     ///   `restored`.
-    /// - Policies: `written`, `removed`, `scanning`, `allowed`, `refused`.
+    /// - Policies: `written`, `removed`; for the images that a policy checks, `scanning`,
+    ///   `allowed`, `refused`.
     /// - Access: `authority created`, `authority rotated`, `join token created`, `member admitted`,
     ///   `member revoked`, `token created`, `token revoked`, `keys added`.
     /// - After a restored snapshot: `restored`.

@@ -12,7 +12,7 @@ use super::time::Time;
 pub struct FrameworkStatus {
     /// The framework's ID in Mesos' API.
     pub id: String,
-    /// The name that the framework has subscribed with.
+    /// The name that the framework gave when it subscribed to orch's Mesos-compatible API.
     pub name: String,
     /// The state of the framework's connection.
     pub state: FrameworkState,
@@ -29,7 +29,8 @@ pub struct FrameworkStatus {
 
 open_enum! {
     /// The state of the connection between a Mesos framework and orch. A framework is an external
-    /// scheduler that uses orch's Mesos-compatible API.
+    /// scheduler that uses orch's Mesos-compatible API. `removed` means that the job which
+    /// represents the framework in orch was stopped.
     FrameworkState {
         Connected = "connected",
         Disconnected = "disconnected",

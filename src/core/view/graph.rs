@@ -16,8 +16,8 @@ pub struct GraphRow {
     /// The name of the needed job.
     pub needs: String,
     /// The state that the needed job must reach before the dependent job starts: `started`,
-    /// `healthy` or `completed`. The fourth possible value, `with`, is not a state. It means that
-    /// the dependent job runs on the same nodes as the needed job.
+    /// `healthy` or `completed`. Or `with`, if the dependency is a placement rule: the dependent
+    /// job must run on the same nodes as the needed job.
     pub until: String,
     /// Whether the dependency is met.
     pub met: bool,
