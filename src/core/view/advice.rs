@@ -51,7 +51,7 @@ pub struct AdviceReport {
 /// CPU and memory jobs should reserve. For example, a task may reserve more memory than it uses.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 pub struct AdviceRow {
-    /// The kind of the finding.
+    /// What was found, for example that a task reserves more than it uses (`too_large`).
     pub kind: AdviceKind,
     /// The project that the finding is about. Null if it is about the whole cluster.
     pub project: Option<String>,

@@ -51,10 +51,10 @@ pub struct JobPlan {
     /// uses that volume and its data.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub new_volumes: Vec<String>,
-    /// The container image that the job would run on each node. The list covers the nodes that
-    /// would get the first replicas. For a workflow, or if replicas can't be placed, it covers the
-    /// nodes that could run the job. An image is left out if a registry is asked for it at every
-    /// start of a task.
+    /// The container image that the job would run on each node on which the plan has a replica. For
+    /// a workflow, or if replicas can't be placed, the list covers the nodes that could run the
+    /// job. An image that is still to be pulled afresh is left out, because its registry only
+    /// decides on the content when the task starts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub images: Vec<PlannedImage>,
 }

@@ -170,7 +170,7 @@ pub struct ProjectStatus {
 /// rows are part of a project's status.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NameRow {
-    /// The kind of the name.
+    /// What has the name, for example a volume (`volume`) or a host of the load balancer (`host`).
     pub kind: OwnedNameKind,
     /// The name.
     pub name: String,
@@ -217,7 +217,7 @@ pub struct NameRequest {
     /// ownership. `share` lets another project use the name. `unshare` withdraws that permission
     /// from the other project.
     pub action: String,
-    /// The kind of the name.
+    /// What has the name, for example a volume (`volume`) or a host of the load balancer (`host`).
     pub kind: OwnedNameKind,
     /// The name.
     pub name: String,

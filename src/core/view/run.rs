@@ -125,7 +125,7 @@ pub struct RunStatus {
 pub struct StepRow {
     /// The step's name.
     pub step: String,
-    /// The kind of the step.
+    /// What the step does, for example run a container (`task`) or wait for a person (`approve`).
     pub kind: StepKind,
     /// The step's state.
     pub state: StepRowState,

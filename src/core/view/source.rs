@@ -294,7 +294,7 @@ pub struct SourceStatus {
 /// rules. A source is a Git repository whose job files orch applies to a project (GitOps).
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SourceItemRow {
-    /// The kind of the item.
+    /// What the item is, for example a `job` or a `variable`.
     pub kind: SourceItemKind,
     /// The item's name; `JOB:PATH` for a variable of a job.
     pub name: String,
@@ -444,7 +444,7 @@ pub struct SourceDiff {
 /// commit of a Git repository to a project.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SourceDiffRow {
-    /// The kind of the item.
+    /// What the item is, for example a `job` or a `variable`.
     pub kind: SourceItemKind,
     /// The item's name.
     pub name: String,

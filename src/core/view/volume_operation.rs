@@ -79,7 +79,7 @@ pub struct OperationVolumeRow {
 /// recovering the missing data of volumes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct InProgressRow {
-    /// The kind of the work.
+    /// What is done with the volumes, for example a `move` or a `restore`.
     pub kind: VolumeWorkKind,
     /// The ID of the move, the backup run or the operation.
     pub id: u64,

@@ -14,7 +14,7 @@ use super::time::Time;
 /// IDs are hexadecimal, for example `0x1f`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkStat {
-    /// The kind of the znode.
+    /// The kind of the znode, such as `persistent` or `ephemeral`.
     pub kind: ZnodeKind,
     /// The zxid of the znode's creation.
     pub czxid: String,
@@ -126,7 +126,7 @@ pub struct ZkTreeRow {
     pub path: String,
     /// How many levels the znode is below the znode that the request names.
     pub depth: u32,
-    /// The kind of the znode.
+    /// The kind of the znode, such as `persistent` or `ephemeral`.
     pub kind: ZnodeKind,
     /// The number of the znode's children.
     pub children: u32,
@@ -530,8 +530,8 @@ pub enum ZkStep {
     SourceSettings {
         /// The values of the settings, by key.
         settings: BTreeMap<String, String>,
-        /// Whether the settings were read from the source's servers; otherwise they are from its
-        /// `zoo.cfg`.
+        /// Where the ZooKeeper configuration in `settings` comes from. True: the old ZooKeeper
+        /// servers have reported it. False: it was read from their file `zoo.cfg`.
         #[serde(default)]
         observed: bool,
     },
