@@ -286,7 +286,7 @@ pub struct LogLine {
     /// The job's name.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub job: String,
-    /// The node.
+    /// The node on which the line was written.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub node: String,
     /// The line's level, if it has one: `trace`, `debug`, `info`, `warn`, `error` or `fatal`.

@@ -115,8 +115,8 @@ pub struct CostQuery {
 pub struct RaiseBudget {
     /// The step whose budget to raise. If this is absent, the budget of the whole run is raised.
     pub step: Option<String>,
-    /// The new limits, by the name of the amount, such as `cost`. Each is the new total, not an
-    /// increase.
+    /// The new limits, by kind of spending, for example `{"cost": 20}`. Each is the new total, not
+    /// an increase.
     pub limits: BTreeMap<String, f64>,
 }
 
@@ -125,8 +125,7 @@ pub struct RaiseBudget {
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SetBudget {
-    /// The new limits, by the name of the amount that they limit, such as `cost`. Null removes a
-    /// limit.
+    /// The new limits, by kind of spending, for example `{"cost": 20}`. Null removes a limit.
     pub limits: BTreeMap<String, Option<f64>>,
     /// The budget's period: `day`, `week` or `month`.
     pub period: Option<String>,
