@@ -183,7 +183,7 @@ export interface components {
              *     cluster.
              */
             job?: string | null;
-            /** @description The kind of the finding. */
+            /** @description What was found, for example that a task reserves more than it uses (`too_large`). */
             kind: components["schemas"]["AdviceKind"];
             /** @description The finding as a sentence. */
             message: string;
@@ -240,7 +240,7 @@ export interface components {
             };
             /** @description The file of the alert's rule; empty for a built-in rule. */
             file: string;
-            /** @description The identifier of the alert within its project. */
+            /** @description The alert's ID within its project: a hash of the alert's rule and labels. */
             fingerprint: string;
             firing_since?: components["schemas"]["Time"] | null;
             /** @description The alert's labels. */
@@ -401,17 +401,17 @@ export interface components {
             /** @description The node; absent if the replica is not placed. */
             node?: string | null;
             /**
-             * @description The address of each port that has an address other than the node's. Each key is a port's
-             *     name in the job file. The value is the address at which clients reach that port.
+             * @description The IP addresses of the ports that are not reached at the node's address, by port name. Such
+             *     a port has its own address in the job file, or is on an overlay network.
              */
             port_addresses?: {
                 [key: string]: string;
             };
             /**
              * @description The ports at which clients reach the allocation. Each key is a port's name in the job file,
-             *     and the value is the port number. Usually this is a port on the node. It is the port inside
-             *     the container if the allocation uses only cluster networks. A cluster network is an overlay
-             *     network that spans nodes.
+             *     and the value is the port number. Usually this is a port on the node. If the port is reached
+             *     only on a cluster network (an overlay network across nodes), it is the port inside the
+             *     container.
              */
             ports: {
                 [key: string]: number;
@@ -427,10 +427,9 @@ export interface components {
             reason_code?: string | null;
             /**
              * Format: int32
-             * @description The replica's total number of restarts, counted over this allocation and the replica's
-             *     earlier allocations that ran the same version of the job. Rescheduling the replica also
-             *     counts as a restart. Absent if all of these restarts happened in this allocation. Also
-             *     absent if this allocation has ended.
+             * @description How often the replica was restarted or rescheduled while running this version of the job, in
+             *     this allocation and in earlier ones. Absent if the number is the same as in the field
+             *     `restarts`, or if this allocation has ended.
              */
             replica_restarts?: number | null;
             /**
@@ -443,7 +442,7 @@ export interface components {
             state: components["schemas"]["AllocationState"];
             /**
              * Format: int64
-             * @description The version of the job.
+             * @description The version of the job that the allocation runs.
              */
             version: number;
         };
@@ -535,8 +534,8 @@ export interface components {
             state: components["schemas"]["AllocationState"];
         };
         /**
-         * @description An amount of a resource, in a request to create or change a project. It is either a number of
-         *     cores, bytes or items, or a text as in job files, for example `8Gi`.
+         * @description An amount of a resource, in a request to create or change a project. It is either a number (of
+         *     cores, of bytes, or a count such as replicas), or a text as in job files, for example `8Gi`.
          */
         Amount: number | string;
         /**
@@ -565,7 +564,11 @@ export interface components {
              * @description The lowest value that was expected when the anomaly was detected.
              */
             expected_low: number;
-            /** @description Whether the measured value and the expected range are averages over an hour. */
+            /**
+             * @description Whether the anomaly was found in the metric's moving average over an hour, instead of in a
+             *     single measurement. If true, `value`, `expected_low` and `expected_high` refer to that
+             *     average.
+             */
             hourly_average: boolean;
             /** @description The job's name in its project. */
             job: string;
@@ -666,7 +669,7 @@ export interface components {
              *     store them are unreachable.
              */
             error?: string | null;
-            /** @description The stored files and symbolic links, by path. */
+            /** @description The stored files and symbolic links, ordered by path. */
             files: components["schemas"]["ArtifactFile"][];
             /** @description The step. */
             step: string;
@@ -710,9 +713,9 @@ export interface components {
             code?: string | null;
             /**
              * Format: int64
-             * @description The number of refused requests, if this row summarizes several such requests. If this row
-             *     reports that rows are missing from the audit log, this is the number of missing rows. Absent
-             *     if the number is 1.
+             * @description How many refused requests this row stands for, if the server has combined several into one
+             *     row. In a row of the kind `lost`, how many rows are missing from the audit log. Absent if
+             *     the number is 1.
              */
             count?: number | null;
             /**
@@ -750,11 +753,11 @@ export interface components {
             keeps?: number | null;
             /**
              * @description The kind of the row. `request` records a request to the REST API. `call` records a gRPC call
-             *     by a server, agent or proxy. The other kinds are about the audit log itself. `file` begins
-             *     each log file. `torn` reports that the previous row is incomplete, because the server was
-             *     killed while writing that row. `lost` reports that rows are missing, because they could not
-             *     be written or were cut off from the log. `altered` reports that another program has moved,
-             *     removed or changed a log file.
+             *     by a server, agent or proxy. The other kinds are about the audit log itself. A row of the
+             *     kind `file` is the first row of each log file. `torn` reports that the previous row is
+             *     incomplete, because the server was killed while writing that row. `lost` reports that rows
+             *     are missing, because they could not be written or another program has deleted them.
+             *     `altered` reports that another program has moved, removed or changed a log file.
              */
             kind: components["schemas"]["AuditRowKind"];
             /** @description The reason why the request was refused. */
@@ -793,8 +796,9 @@ export interface components {
         /**
          * @description What a row of the audit log records. `request`: an API request. `call`: a gRPC call by a
          *     server, agent or proxy. `file`: the beginning of a log file. `torn`: the previous row was
-         *     being written when the server was killed. `lost`: rows could not be written, or were cut
-         *     off. `altered`: another program has moved, removed or changed a log file.
+         *     being written when the server was killed. `lost`: rows could not be written, or another
+         *     program has deleted them. `altered`: another program has moved, removed or changed a log
+         *     file.
          * @enum {string}
          */
         AuditRowKind: "request" | "call" | "file" | "torn" | "lost" | "altered";
@@ -1035,7 +1039,7 @@ export interface components {
             saves: string;
             /** @description The backup's schedule, in words. */
             schedule: string;
-            /** @description The backup's settings, with all defaults. */
+            /** @description The backup's settings, with defaults filled in for those that were left out. */
             settings: components["schemas"]["BackupSettings"];
             /** @description The backup's state; `pending` before its first run. */
             status: components["schemas"]["BackupState"];
@@ -1044,7 +1048,7 @@ export interface components {
              *     volume. The row whose data was saved longest ago comes first.
              */
             volumes: components["schemas"]["BackupVolumeRow"][];
-            /** @description Warnings about what the backup does not protect. */
+            /** @description Warnings about the backup, for example about volumes that it does not save. */
             warnings: string[];
         };
         /**
@@ -1127,8 +1131,8 @@ export interface components {
                 [key: string]: string;
             };
             /**
-             * @description The time limit for each shell command that runs before volumes are saved, such as a database
-             *     dump. The setting `before` lists those commands [default: the time limit of the whole run].
+             * @description The time limit for each command in the setting `before`, such as a database dump [default:
+             *     the setting `timeout`, which limits the whole run].
              * @default null
              */
             before_timeout: string | null;
@@ -1167,32 +1171,32 @@ export interface components {
             keep_last: number | null;
             /**
              * Format: int32
-             * @description For how many of the most recent months the backup keeps the month's last snapshot. Months
-             *     without a snapshot don't count. This setting needs the cluster's storage format 5. A cluster
-             *     has that format once all its servers run release 0.5 or later.
+             * @description The number of monthly snapshots to keep. For example, 6 keeps the last snapshot of each of
+             *     the last 6 months that have snapshots. Works only once all servers run orch 0.5 or later
+             *     (storage format 5).
              * @default null
              */
             keep_monthly: number | null;
             /**
              * Format: int32
-             * @description For how many of the most recent weeks the backup keeps the week's last snapshot. Weeks
-             *     without a snapshot don't count. This setting needs the cluster's storage format 5. A cluster
-             *     has that format once all its servers run release 0.5 or later.
+             * @description The number of weekly snapshots to keep. For example, 8 keeps the last snapshot of each of
+             *     the last 8 weeks that have snapshots. Works only once all servers run orch 0.5 or later
+             *     (storage format 5).
              * @default null
              */
             keep_weekly: number | null;
             /**
              * Format: int32
-             * @description For how many of the most recent years the backup keeps the year's last snapshot. Years
-             *     without a snapshot don't count. This setting needs the cluster's storage format 5. A cluster
-             *     has that format once all its servers run release 0.5 or later.
+             * @description The number of yearly snapshots to keep. For example, 3 keeps the last snapshot of each of
+             *     the last 3 years that have snapshots. Works only once all servers run orch 0.5 or later
+             *     (storage format 5).
              * @default null
              */
             keep_yearly: number | null;
             /**
-             * @description Whether to save all volumes without pausing the jobs that use them. If false, the backup
-             *     makes a local copy of each volume before the upload. To get a consistent copy, the backup
-             *     briefly pauses the job that uses the volume.
+             * @description Whether to upload all volumes without pausing the jobs that use them. This is safe only for
+             *     files that don't change. If false, the backup briefly pauses each job to make a consistent
+             *     local copy of its volumes, and uploads that copy.
              * @default false
              */
             live: boolean;
@@ -1259,9 +1263,9 @@ export interface components {
             /** @description The names of the volumes in the snapshot, or `cluster` if it has the cluster's state. */
             contents: string[];
             /**
-             * @description Whether the snapshot was taken from data that this cluster does not have now. True if
-             *     another cluster made the snapshot. Also true if a saved volume has since been reset or
-             *     removed on the node where the snapshot was taken.
+             * @description Whether the snapshot comes from a volume that this cluster no longer has, or never had.
+             *     True if a saved volume has since been reset or removed on the node where the snapshot was
+             *     taken. Also true if another cluster made the snapshot.
              */
             earlier: boolean;
             /** @description The node or server that the snapshot comes from. */
@@ -1296,11 +1300,11 @@ export interface components {
         /**
          * @description The state of a scheduled backup. `pending`: the backup has not run yet. `running`: a run is
          *     in progress. `succeeded`, `failed`: the outcome of the last run. `late`: a run is overdue.
-         *     `paused`: the backup waits until you start a run by hand, so that you can restore data
-         *     first. A new backup starts in this state if its repository already has snapshots under the
-         *     backup's name. So does a backup that was recreated by a restore of the cluster's state.
-         *     `suspended`: no run starts, because whoever set up the backup no longer has a valid token or
-         *     a required permission.
+         *     `paused`: no scheduled run starts until you start a run by hand, which gives you time to
+         *     restore data first. A new backup is paused if its repository already has snapshots from a
+         *     backup of the same name. A backup is also paused if it was recreated by a restore of the
+         *     cluster's state. `suspended`: no run starts, because whoever set up the backup no longer has
+         *     a valid token or a required permission.
          * @enum {string}
          */
         BackupState: "pending" | "running" | "paused" | "suspended" | "failed" | "late" | "succeeded";
@@ -1451,8 +1455,8 @@ export interface components {
              */
             cell: number;
             /**
-             * @description A step can start another job or workflow. This field then names the version of that job, or
-             *     the run of that workflow. Present only while the cell is running.
+             * @description The job version or workflow run that this cell has started, for example `shop/web version 3`
+             *     or `shop/report.12`. Present only for a step of the kind `job`, while the cell is running.
              */
             job?: string | null;
             /** @description The combination of matrix values that this cell runs with, by name. */
@@ -1472,9 +1476,8 @@ export interface components {
             /** @description The cell's state, which has the same possible values as a step's state. */
             state: components["schemas"]["StepRowState"];
             /**
-             * @description A shorter form of the field `message`, which explains the current state. `message` may end
-             *     by suggesting a command that continues the run. This field has the same text without that
-             *     suggestion. Absent if `message` suggests no command.
+             * @description If the field `message` ends by suggesting a command that continues the run, this is the same
+             *     text without that suggestion. Otherwise absent.
              */
             summary?: string | null;
         };
@@ -1759,8 +1762,8 @@ export interface components {
             disposable: boolean;
             /**
              * @description The copies that the volume used to have, and that were moved away or lost. Only the most
-             *     recent ones are listed, newest first. To avoid repetition, each page of a response has this
-             *     list only once per volume, with the volume's first copy on that page.
+             *     recent ones are listed, newest first. If a page of the response lists several copies of the
+             *     volume, only the first of them has this field.
              */
             former_copies?: components["schemas"]["FormerCopyRow"][];
             last_backup_at?: components["schemas"]["Time"] | null;
@@ -1771,31 +1774,32 @@ export interface components {
             only_copy: boolean;
             origin?: components["schemas"]["CopyOriginRow"] | null;
             /**
-             * @description The replicas that are tied to this copy, and so run on its node, for example `shop/db.0`.
+             * @description The replicas that use this copy, and so have to run on its node, for example `shop/db.0`.
              *     Replicas of jobs that were deleted (purged) are included.
              */
             replicas: string[];
             /**
-             * @description Whether this copy was lost and has come back, for example because a lost host has returned.
-             *     True only if the volume's jobs have continued without this copy in the meantime. An operator
-             *     then has to choose which copy the jobs use, or remove this copy.
+             * @description Whether this copy was lost, its jobs continued without it, and the copy has now come back,
+             *     for example with a host that has returned. An operator then has to choose which copy the
+             *     jobs use, or remove this copy.
              */
             returned?: boolean;
             /**
              * @description The copy's state. `new`: no task has used the copy yet. `unreachable`: the copy's node is
-             *     not connected. With `missing`, `replaced` and `node_removed`, the data is gone, and the jobs
-             *     that need the data wait for an operator. Three states come from moving the volume to another
-             *     node, and jobs never use a copy in these states: `incomplete` (still being written),
-             *     `outdated` (left on the old node) and `discarded` (about to be removed).
+             *     not connected. `missing`, `replaced` (by another volume of the same name) and
+             *     `node_removed`: the data is gone, and the jobs that need it wait for an operator. Three
+             *     states come from moving the volume to another node, and jobs never use a copy in these
+             *     states: `incomplete` (still being written), `outdated` (left on the old node) and
+             *     `discarded` (about to be removed).
              */
             status: components["schemas"]["VolumeCopyState"];
             /** @description A warning with what an operator should know or do. */
             warning?: string | null;
         };
         /**
-         * @description The response that reports what the runs of workflows have cost. Spending is counted in named
-         *     amounts. The amount `cost` is money. Steps can report other amounts, such as `tokens`. The lists
-         *     in the report are ordered by cost, highest first.
+         * @description The response that reports what the runs of workflows have cost. Each kind of spending has a
+         *     name, and is called an amount. The amount `cost` is money. Steps can report other amounts that
+         *     they use up, such as `tokens`. The lists in the report are ordered by cost, highest first.
          */
         CostReport: {
             /**
@@ -1945,8 +1949,7 @@ export interface components {
         DeploymentRow: {
             /**
              * @description The reason why the deployment failed. Present only if the job was then reverted to an
-             *     earlier version. The field `reason` describes both the failure and the revert, while this
-             *     field describes only the failure.
+             *     earlier version. It is the text of the field `reason` without the part about the revert.
              */
             cause?: string | null;
             /** @description The time of the last change of the deployment's status. */
@@ -2023,7 +2026,7 @@ export interface components {
          *     the new version. A step can shift traffic, pause, or compare the new version with the old one.
          */
         DeploymentSteps: {
-            /** @description All steps, for example `traffic 5%`. */
+            /** @description A short text for each of the deployment's steps, in order, for example `traffic 5%`. */
             all: string[];
             check?: components["schemas"]["DeploymentCheck"] | null;
             /** @description The number of steps that are done. */
@@ -2128,9 +2131,9 @@ export interface components {
             /** @description The allocation. */
             allocation: string;
             /**
-             * @description Whether the allocation is a replica of a service, and still lacks a replacement on another
-             *     node. A drain can have a deadline, at which all remaining allocations are stopped. If this
-             *     field is true, reaching the deadline now would leave the service with one replica fewer.
+             * @description Whether the allocation is a service's replica that has no replacement on another node yet.
+             *     If true, stopping it now, as the drain's deadline would, leaves the service one replica
+             *     short.
              */
             alone?: boolean;
             /**
@@ -2156,8 +2159,8 @@ export interface components {
             deadline?: string | null;
             /**
              * @description Whether to move the data of named volumes to other nodes together with their jobs. If true,
-             *     all named volumes move, except those that job files mark as `disposable`. If false, only the
-             *     volumes that job files mark with `move: auto` move.
+             *     all named volumes move, except caches that job files mark as `disposable`. If false, only
+             *     the volumes that job files mark with `move: auto` move.
              */
             move_volumes?: boolean;
         };
@@ -2190,19 +2193,19 @@ export interface components {
             /** @description The volume's progress, or why it can't move. */
             message: string;
             /**
-             * @description The volume's name in the container engine, such as Docker. Two special forms are used for
-             *     anonymous (unnamed) volumes. The form `REPLICA:PATH` gives the replica and the mount path of
-             *     a volume that is deleted when its container is deleted. The text `(anonymous)` is a
-             *     placeholder for all anonymous volumes that the node's agent has not checked yet.
+             * @description The volume's name in the container engine, such as Docker. An anonymous (unnamed) volume
+             *     that is deleted with its container is shown as `REPLICA:PATH`, with its mount path. One
+             *     entry named `(anonymous)` stands for all anonymous volumes that the node's agent has not yet
+             *     checked for files.
              */
             name: string;
             plan?: components["schemas"]["MovePlan"] | null;
             /** @description The volume's project. */
             project: string;
             /**
-             * @description The node to which the volume moves; absent if the volume can't move. One entry can be a
-             *     placeholder for the unnamed volumes that the node's agent has not checked yet. In that
-             *     entry, this field has the name of the node that is being drained.
+             * @description The node to which the volume moves; absent if the volume can't move. Exception: the entry
+             *     named `(anonymous)` stands for unnamed volumes that the agent has yet to check for files. It
+             *     has the drained node here, or no value if the agent can't check them.
              */
             to?: string | null;
         };
@@ -2302,19 +2305,26 @@ export interface components {
             /**
              * @description What happened. The possible values depend on the kind of object that the event is about.
              *
-             *     - Jobs: `created`, `updated`, `scaled`, `stopped`, `completed`, `failed`, `purged`,
-             *       `reverted`, `rolled back`, `restarted`, `configured`; with `autoscale` also `autoscaled`.
-             *     - Deployments: `started`, `step`, `promoted`, `paused`, `resumed`, `successful`, `failed`,
-             *       `superseded`.
-             *     - Allocations: `placed`, `stopping`, `status`, `health`, `exited`, `oom`, `restarted`,
-             *       `message`, `removed`, `moving`, `gave up`.
-             *     - Nodes: `joined`, `registered`, `state`, `eligibility`, `draining`, `removed`.
+             *     - Jobs: `created`, `updated`, `scaled`, `autoscaled`, `resized`, `stopped`, `completed`,
+             *       `failed`, `purged`, `reverted`, `rolled back`, `restarted`, `configured` (its variables
+             *       changed), `secret changed`, `image changed`, `dependency changed`; for a Mesos framework
+             *       also `subscribed`, `disconnected`.
+             *     - Deployments: `started`, `step` (a step began or ended), `promoted`, `paused`, `resumed`,
+             *       `successful`, `failed`, `superseded`.
+             *     - Allocations: `placed`, `stopping`, `exited`, `oom`, `restarted`, `removed`, `moving`,
+             *       `gave up` (it is not rescheduled). `status`, `health` and `message` mean that this
+             *       property changed.
+             *     - Nodes: `joined`, `registered` (its agent registered again), `state` (its state changed),
+             *       `eligibility` (new replicas were allowed or forbidden), `draining`, `removed`.
              *     - Variables: `written`, `deleted`.
-             *     - Runs: `created`, `step`, `waiting`, `due`, `paused`, `resumed`, `cancelling`, `ended`,
-             *       `refused`.
+             *     - Runs of workflows: `created`, `step` (a step ended), `waiting`, `due` (orch checks whether
+             *       the run can continue, for example after a timer), `budget` (a budget reached a threshold
+             *       or was raised), `paused`, `resumed`, `cancelling`, `ended`, `refused` (a trigger could not
+             *       start a run).
              *     - Projects: `created`, `changed`, `started`, `paused`, `completed`, `deleting`, `deleted`,
              *       `restored`.
-             *     - Policies: `written`, `removed`, `scanning`, `allowed`, `refused`.
+             *     - Policies: `written`, `removed`; for the images that a policy checks, `scanning`,
+             *       `allowed`, `refused`.
              *     - Access: `authority created`, `authority rotated`, `join token created`, `member admitted`,
              *       `member revoked`, `token created`, `token revoked`, `keys added`.
              *     - After a restored snapshot: `restored`.
@@ -2460,7 +2470,7 @@ export interface components {
             path: string;
             /** @description The variables that define the key. The cluster's variables are listed first. */
             sources: components["schemas"]["Source"][];
-            /** @description The key's value; `null` if a layer has removed the key. */
+            /** @description The key's value; `null` if a layer has removed the inherited value by setting it to `null`. */
             value: Record<string, never>;
         };
         /**
@@ -2530,7 +2540,7 @@ export interface components {
             restarts: number;
             /** @description The state of the allocation. */
             state: components["schemas"]["AllocationState"];
-            /** @description The task. */
+            /** @description The name of the task that failed. */
             task: string;
             /**
              * Format: int64
@@ -2637,7 +2647,8 @@ export interface components {
         FormerCopyState: "moved" | "replaced" | "reset" | "removed";
         /**
          * @description The state of the connection between a Mesos framework and orch. A framework is an external
-         *     scheduler that uses orch's Mesos-compatible API.
+         *     scheduler that uses orch's Mesos-compatible API. `removed` means that the job which
+         *     represents the framework in orch was stopped.
          * @enum {string}
          */
         FrameworkState: "connected" | "disconnected" | "removed";
@@ -2648,7 +2659,7 @@ export interface components {
         FrameworkStatus: {
             /** @description The framework's ID in Mesos' API. */
             id: string;
-            /** @description The name that the framework has subscribed with. */
+            /** @description The name that the framework gave when it subscribed to orch's Mesos-compatible API. */
             name: string;
             /** @description The time when the state of the framework's connection last changed. */
             since: components["schemas"]["Time"];
@@ -2699,8 +2710,8 @@ export interface components {
             project: string;
             /**
              * @description The state that the needed job must reach before the dependent job starts: `started`,
-             *     `healthy` or `completed`. The fourth possible value, `with`, is not a state. It means that
-             *     the dependent job runs on the same nodes as the needed job.
+             *     `healthy` or `completed`. Or `with`, if the dependency is a placement rule: the dependent
+             *     job must run on the same nodes as the needed job.
              */
             until: string;
         };
@@ -2721,12 +2732,12 @@ export interface components {
         Hours: {
             /**
              * Format: double
-             * @description Reserved core hours.
+             * @description The CPU that was reserved, in cores multiplied by hours.
              */
             core_hours: number;
             /**
              * Format: double
-             * @description Used core hours.
+             * @description The CPU that was used, in cores multiplied by hours.
              */
             core_hours_used: number;
             /**
@@ -2737,12 +2748,12 @@ export interface components {
             cost?: number | null;
             /**
              * Format: double
-             * @description GPU hours.
+             * @description The GPUs that were reserved, in devices multiplied by hours.
              */
             gpu_hours: number;
             /**
              * Format: double
-             * @description Reserved GiB hours of memory.
+             * @description The memory that was reserved, in GiB multiplied by hours.
              */
             memory_gib_hours: number;
             /**
@@ -2763,9 +2774,9 @@ export interface components {
             name: string;
         };
         /**
-         * @description The response with what a client needs to know before building a container image and pushing the
-         *     image to a project. For example, the response says for which platforms to build. The cluster's
-         *     servers store pushed images, so no registry is needed.
+         * @description What a client needs to know before it builds a container image and pushes the image to a
+         *     project, such as the platforms to build for. The cluster's servers store pushed images, so no
+         *     registry is needed.
          */
         ImageTargets: {
             /** @description Whether the server is the local development cluster that `orch dev` starts. */
@@ -2822,9 +2833,8 @@ export interface components {
             /** @description The image's platform, for example `linux/amd64`. Empty if the image has expired. */
             platform: string;
             /**
-             * @description What is wrong with the image, and how to fix the problem. An example is a text that begins
-             *     with `has expired or was removed`. To get a full sentence, put the image's name before the
-             *     text.
+             * @description What is wrong with the image, and how to fix the problem. The text is a sentence without its
+             *     subject, such as `has expired or was removed …`. Put the image's name before it.
              */
             problem?: string | null;
             /** @description The owning project. */
@@ -2834,7 +2844,7 @@ export interface components {
         };
         /** @description One import in the web console's list of imports. An import copies data from ZooKeeper into orch. */
         ImportLine: components["schemas"]["ZkImportRow"] & {
-            /** @description The operator's next step, in words. */
+            /** @description What the operator should do next about this import, in words. */
             next_step: string;
         };
         /**
@@ -2859,7 +2869,7 @@ export interface components {
              * @description The ID of the move, the backup run or the operation.
              */
             id: number;
-            /** @description The kind of the work. */
+            /** @description What is done with the volumes, for example a `move` or a `restore`. */
             kind: components["schemas"]["VolumeWorkKind"];
             /** @description The progress of the work, or what the work waits for, in words. */
             message: string;
@@ -2964,9 +2974,9 @@ export interface components {
          */
         IssuerSettings: {
             /**
-             * @description The required value of the claim `aud`, for programs such as CI jobs. Such a program does not
-             *     log in, but authenticates to the API with a JWT from this issuer. If this setting is absent,
-             *     the API does not accept such JWTs.
+             * @description Lets programs such as CI jobs call the API with a JWT from this issuer, instead of logging
+             *     in. The JWT's claim `aud` must have this value. If this setting is absent, the API does not
+             *     accept such JWTs.
              * @default null
              */
             audience: string | null;
@@ -3072,10 +3082,10 @@ export interface components {
             /** @description The changed fields. */
             changes: components["schemas"]["FieldChange"][];
             /**
-             * @description The container image that the job would run on each node. The list covers the nodes on which
-             *     the first replicas would be placed. If the plan has no node for the replicas, or the job is
-             *     a workflow, the list instead covers the nodes that could run the job. Some image names are
-             *     looked up in a registry at every start of a task. Those images are not listed.
+             * @description The container image that the job would run on each node on which the plan has a replica. For
+             *     a workflow, or if replicas can't be placed, the list covers the nodes that could run the
+             *     job. An image that is still to be pulled afresh is left out, because its registry only
+             *     decides on the content when the task starts.
              */
             images?: components["schemas"]["PlannedImage"][];
             /** @description Whether the change would apply without replacing the replicas that are running. */
@@ -3083,9 +3093,9 @@ export interface components {
             /** @description The job's name in its project. */
             job: string;
             /**
-             * @description The job's named volumes of which the cluster has no record yet. Such a volume normally
-             *     starts empty. But if the job's node already has an unrecorded volume of the same name, the
-             *     job uses that volume and its data.
+             * @description The job's named volumes that are new to the cluster. Such a volume starts empty, unless the
+             *     job's node already has a volume of that name that orch does not know about. The job then
+             *     uses that volume and its data.
              */
             new_volumes?: string[];
             /** @description Replicas that would be placed, at once or step by step. */
@@ -3197,8 +3207,8 @@ export interface components {
             type: string;
             /**
              * Format: int32
-             * @description The number of up-to-date replicas. Such a replica has the job's current version. In
-             *     addition, it is either healthy or has exited with code 0.
+             * @description The number of replicas that have the job's current version, and that are healthy or have
+             *     exited with code 0.
              */
             up_to_date: number;
             /**
@@ -3247,18 +3257,18 @@ export interface components {
             autoscale?: components["schemas"]["AutoscaleStatus"] | null;
             blocked_by?: components["schemas"]["BlockingJob"] | null;
             /**
-             * @description Whether the job can be rolled back. A rollback needs an earlier version that was healthy.
-             *     That version must also configure the replicas differently than the current version does.
+             * @description Whether the job can be rolled back. This needs an earlier version that was healthy, and
+             *     whose replicas are configured differently from the current ones. A different number of
+             *     replicas is not enough.
              */
             can_roll_back?: boolean;
             /** @description The job's latest deployments, newest first. */
             deployments?: components["schemas"]["DeploymentRow"][];
             /**
              * Format: int64
-             * @description The earlier version from which the current version was derived. For example, if version 3
-             *     was submitted and version 4 only scaled the job, the value is 3. Set only if the changes
-             *     since the earlier version are limited to the number of replicas, resources, secrets,
-             *     variables and dependencies.
+             * @description The earlier version that the current version only adjusts: if version 4 only scaled version
+             *     3, the value is 3. Adjustments are scaling, a change of CPU or memory, a changed secret or
+             *     variable, and a restart after a dependency's update. Absent after other changes.
              */
             derived_from?: number | null;
             /** @description The job's ports that are exposed through proxies, and how they are reached. */
@@ -3282,15 +3292,15 @@ export interface components {
              */
             purged: boolean;
             /**
-             * @description The other jobs that orch restarts after each update of this job. They are in the same
-             *     project as this job.
+             * @description The jobs that orch restarts after each update of this job, because their `depends_on` names
+             *     this job with `restart: true`. Only jobs of the same project are listed.
              */
             restarts_jobs?: string[];
             /** @description The last runs of a workflow, newest first. */
             runs?: components["schemas"]["RunRow"][];
             /** @description The schedules of a workflow, with the times when it runs next. */
             schedules?: components["schemas"]["ScheduleRow"][];
-            /** @description A one-line summary of the job's state and the reason. */
+            /** @description One line that says what state the job is in, and why. */
             sentence?: string;
             source?: components["schemas"]["JobSource"] | null;
             /**
@@ -3329,7 +3339,8 @@ export interface components {
             /**
              * @description The change that created the version: `created`, `updated`, `scaled`, `reverted` (after a
              *     failed deployment), `rolled back`, `restarted`, `configured` (a variable that the job uses
-             *     has changed), `secret changed`, `image changed`, `dependency changed`, `resized`.
+             *     has changed), `secret changed`, `image changed`, `dependency changed` (restarted after the
+             *     update of a job that it depends on), `resized` (only CPU or memory has changed).
              */
             change: string;
             /**
@@ -3349,9 +3360,9 @@ export interface components {
              */
             is_rollback_target?: boolean;
             /**
-             * @description Warnings about the risks of rolling back to this version. There are two kinds of warning.
-             *     One says that the version belongs to a release that was undone. The other says that the
-             *     version depends on a batch job, such as a database migration, which may not have succeeded.
+             * @description The risks of rolling back to this version. One risk is that the version belongs to a release
+             *     that was undone. The other is that the version never ran successfully, and would start
+             *     without waiting for a batch job that it depends on, such as a database migration.
              */
             rollback_warnings?: string[];
             /**
@@ -3424,7 +3435,8 @@ export interface components {
             node: string;
             /**
              * Format: int64
-             * @description The ID of the background operation that is recovering this copy's missing data.
+             * @description If this copy's data is missing and is being recovered, for example from a backup: the ID of
+             *     the background operation that recovers it.
              */
             recovery?: number | null;
             /** @description The copy's state, as in the list of volumes. */
@@ -3500,10 +3512,7 @@ export interface components {
             at: components["schemas"]["Time"];
             /** @description The actor: who or what caused the entry; may be empty. */
             by?: string;
-            /**
-             * @description The SHA-256 digest that is calculated over two inputs: the previous entry's hash, and this
-             *     entry.
-             */
+            /** @description The SHA-256 digest of the previous entry's hash together with this entry's contents. */
             hash: string;
             /**
              * @description A stable, machine-readable code for the entry's message (the field `text`). Absent if the
@@ -3540,9 +3549,9 @@ export interface components {
          * @description One entry in the response to a request for logs, sent as one line of `application/x-ndjson`.
          *     Usually the entry is a line of a task's output. Other entries have a notice in the field `note`,
          *     or an error in the field `error`. If an allocation's output can't be read completely, the last
-         *     entry for that allocation is an error. If a log no longer exists, the response still has the
-         *     log's last lines, because the servers keep a copy of them. These copied lines have no timestamp
-         *     or stream name, and are followed by an error.
+         *     entry for that allocation is an error. If a log no longer exists, the response may still have
+         *     its last lines, which the servers keep, for example after a failure. These lines have no
+         *     timestamp or stream name. An error entry follows them, and says why the rest is missing.
          */
         LogLine: {
             /** @description The line's timestamp: RFC 3339 with nanoseconds. */
@@ -3555,9 +3564,9 @@ export interface components {
             /** @description The reason why the allocation's output can't be read any further. Absent on ordinary lines. */
             error?: string | null;
             /**
-             * @description Whether a search of the log has skipped lines of this task directly before this line. Set
-             *     only if the request also asked for the lines around each match, with the parameter `before`
-             *     or `after`.
+             * @description Whether lines of this task were left out directly before this line, because they don't match
+             *     the request's search. Set only if the request asked for the lines around each match, with
+             *     the parameter `before` or `after`.
              */
             gap?: boolean;
             /**
@@ -3583,7 +3592,7 @@ export interface components {
              *     the next log line of the same task and stream.
              */
             more?: boolean;
-            /** @description The node. */
+            /** @description The node on which the line was written. */
             node?: string;
             /** @description A notice instead of output, for example that the replica is unreachable for now. */
             note?: string | null;
@@ -3862,11 +3871,14 @@ export interface components {
              */
             unmet: string[];
         };
-        /** @description The response to a request that changes several messages of a topic. A topic is a message queue. */
+        /**
+         * @description The response to a request to deliver dead letters again, or to remove them. A dead letter is a
+         *     message of a topic (a message queue) that was set aside because its deliveries failed.
+         */
         MessageCount: {
             /**
              * Format: int64
-             * @description The number of changed messages.
+             * @description The number of dead letters that were queued for delivery again, or were removed.
              */
             count: number;
         };
@@ -3878,9 +3890,8 @@ export interface components {
             /**
              * Format: int64
              * @description The cluster counts as nearly full once all projects together store this many bytes of
-             *     messages. The remaining space is a reserve, which is divided equally among the projects.
-             *     From then on, a project can add messages only if it stores less than its part of the
-             *     reserve.
+             *     messages. From then on, a project can add messages only while it stores fewer bytes than the
+             *     field `share`. The rest of the limit is reserved for these equal shares.
              */
             nearly_full: number;
             /**
@@ -3891,7 +3902,7 @@ export interface components {
             share: number;
             /**
              * Format: int64
-             * @description The limit.
+             * @description The limit, in bytes.
              */
             size: number;
             /**
@@ -3941,12 +3952,13 @@ export interface components {
             cause?: string | null;
             /**
              * Format: int32
-             * @description The number of times that the message was delivered; only for a delivery or dead letter.
+             * @description The number of times that the message was delivered. Present only when the message is handed
+             *     to a consumer, or is listed as a dead letter.
              */
             deliveries?: number | null;
             /** @description The project that published the message. */
             from: string;
-            /** @description The values of each header. */
+            /** @description The message's headers: for each header name, the list of its values. */
             headers: {
                 [key: string]: string[];
             };
@@ -3976,11 +3988,12 @@ export interface components {
             subject: string;
         };
         /**
-         * @description The phase of an import or a live migration of ZooKeeper data to orch. `following`: the data
-         *     has been copied from ZooKeeper, and orch applies ZooKeeper's new transactions as they
-         *     happen. `cut_over`: orch now serves the copied data to ZooKeeper clients. `stopped`: the
-         *     import can't continue until an operator solves a problem. `finished`: the migration is
-         *     complete, and clients stay on orch. `rolled_back`: clients have returned to ZooKeeper.
+         * @description The phase of an import or a live migration of ZooKeeper data to orch. `catching_up`: orch
+         *     applies the transactions that happened during the copying. `following`: the data has been
+         *     copied from ZooKeeper, and orch applies ZooKeeper's new transactions as they happen.
+         *     `cut_over`: orch now serves the copied data to ZooKeeper clients. `stopped`: the import
+         *     can't continue until an operator solves a problem. `finished`: the migration is complete,
+         *     and clients stay on orch. `rolled_back`: clients have returned to ZooKeeper.
          * @enum {string}
          */
         MigrationPhase: "copying" | "catching_up" | "following" | "cut_over" | "stopped" | "finished" | "rolled_back" | "aborted";
@@ -4037,8 +4050,9 @@ export interface components {
             from: string;
             /**
              * @description Whether to overwrite an outdated copy of the volume on the new node. Such a copy exists if
-             *     the volume was moved away from that node earlier. If true, the node needs no disk space for
-             *     a second copy, but the outdated copy is lost if this move fails.
+             *     the volume was moved away from that node earlier. If false, the node needs disk space for
+             *     both copies during the move. If true, the outdated copy is lost even if this move fails or
+             *     is cancelled.
              */
             overwrite?: boolean;
             /**
@@ -4084,7 +4098,7 @@ export interface components {
              *     from the other project.
              */
             action: string;
-            /** @description The kind of the name. */
+            /** @description What has the name, for example a volume (`volume`) or a host of the load balancer (`host`). */
             kind: components["schemas"]["OwnedNameKind"];
             /** @description The name. */
             name: string;
@@ -4095,12 +4109,12 @@ export interface components {
             with?: string | null;
         };
         /**
-         * @description A name and the project that owns the name, in the status of a project. The name can be a host
-         *     name, a URL path, or the name of a volume, a network or a shared job. Only one project can own a
-         *     name. Other projects can use the name only if the owner shares the name.
+         * @description A host name, URL path, volume, network or shared job, and the project that owns its name. Only
+         *     one project can own a name, and other projects can use it only if the owner shares it. These
+         *     rows are part of a project's status.
          */
         NameRow: {
-            /** @description The kind of the name. */
+            /** @description What has the name, for example a volume (`volume`) or a host of the load balancer (`host`). */
             kind: components["schemas"]["OwnedNameKind"];
             /** @description The name. */
             name: string;
@@ -4126,7 +4140,7 @@ export interface components {
              *     same address on all of these networks.
              */
             address: string;
-            /** @description The further DNS names of the allocation on this network, besides the name of its job. */
+            /** @description The allocation's additional DNS names on this network, besides the name of its job. */
             aliases: string[];
             /** @description The allocation's ID. */
             allocation: string;
@@ -4152,9 +4166,9 @@ export interface components {
          */
         NetworkRow: {
             /**
-             * @description The outside jobs that may connect to the members of this network, each as `PROJECT/JOB`. An
-             *     outside job gets this access when a job on the network lists the outside job under the job
-             *     file key `allow`.
+             * @description The jobs that are not on this network, but may connect to its members, each as
+             *     `PROJECT/JOB`. To give a job this access, list it under the network's key `allow` in the job
+             *     file of any job on the network.
              */
             allow: string[];
             /** @description The allocations on the network, ordered by their IP addresses. */
@@ -4208,7 +4222,7 @@ export interface components {
              */
             delay: string | null;
             /**
-             * @description The values of each header.
+             * @description The message's headers: for each header name, the list of its values.
              * @default {}
              */
             headers: {
@@ -4216,7 +4230,7 @@ export interface components {
             };
             /**
              * @description An ID for deduplication. The message is dropped if another message with the same ID was
-             *     published recently.
+             *     published recently (by default, in the last two minutes).
              * @default null
              */
             id: string | null;
@@ -4307,24 +4321,23 @@ export interface components {
          *     there. `degraded`: the host has a fault, such as a nearly full disk. `draining`: the node's
          *     replicas are being moved away. `suspect`: the agent's heartbeats are missing. `lost`: the
          *     heartbeats have been missing for longer than the node timeout. `left`: the agent has stopped
-         *     all tasks and signed off.
+         *     all tasks and left the cluster.
          * @enum {string}
          */
         NodeRowState: "ready" | "probation" | "degraded" | "draining" | "suspect" | "lost" | "left";
         /** @description The response with the details of one node. A node is a host that runs an agent. */
         NodeStatus: components["schemas"]["NodeRow"] & {
             /**
-             * @description The names of the features that the node's agent supports. Present only if the agent and all
-             *     servers run orch 0.5 or later. The servers must also have upgraded the format of the
-             *     cluster's stored state to format 5, which came with orch 0.5.
+             * @description The names of the features that the node's agent supports. Absent if the agent or a server is
+             *     older than orch 0.5, or if the servers still store the cluster's state in a format from
+             *     before orch 0.5 (below format 5).
              */
             capabilities?: string[] | null;
             drain?: components["schemas"]["DrainRow"] | null;
             /**
-             * @description Warnings about what would happen if this node were drained. A drain moves the node's
-             *     replicas to other nodes. One kind of warning names anonymous (unnamed) volumes that would
-             *     stay on this node, unless the drain request sets `move_volumes`. Another kind names services
-             *     that might run a different image after moving.
+             * @description Warnings about draining this node, which moves its replicas to other nodes. Anonymous
+             *     (unnamed) volumes may stay behind, unless the drain request sets `move_volumes`. A service
+             *     whose image was built or loaded on this node may get a different image on its new node.
              */
             drain_warnings?: string[];
             /** @description The node's allocations that have not ended. */
@@ -4332,7 +4345,7 @@ export interface components {
             /** @description The first and the last port of the range from which jobs get their ports on the node's host. */
             port_range: number[];
             usage?: components["schemas"]["NodeUsage"] | null;
-            /** @description The directories of the node's host under which jobs may mount files and directories. */
+            /** @description The host directories whose contents jobs may mount, as set with the agent's `--volume-root`. */
             volume_roots: string[];
         };
         /** @description The last measured resource usage of a node, in the node's status. */
@@ -4366,7 +4379,7 @@ export interface components {
             last_heard?: components["schemas"]["Time"] | null;
             /** @description The node's name. */
             node: string;
-            /** @description Total resources for jobs. */
+            /** @description The total resources that the node offers to jobs, whether reserved or free. */
             resources: components["schemas"]["Resources"];
             /** @description The node's state, as in the list of nodes. */
             state: components["schemas"]["NodeRowState"];
@@ -4456,8 +4469,8 @@ export interface components {
             /** @description The time when the operation began. */
             started_at: components["schemas"]["Time"];
             /**
-             * @description The operation's state. Even if the state is `done`, some files may not have been restored.
-             *     Each volume of the operation lists such files in the field `unread`.
+             * @description The operation's state. Even in the state `done`, files can be missing if the backup snapshot
+             *     was damaged. Each entry of `volumes` lists such files in its field `unread`.
              */
             status: components["schemas"]["OperationState"];
             /**
@@ -4506,16 +4519,15 @@ export interface components {
          */
         Overview: {
             /**
-             * @description The firing alerts, at most 50. The keys of this map give the order of urgency: when the keys
-             *     are sorted, the most urgent alert comes first. Empty if the caller lacks the permission
-             *     read:alert.
+             * @description The firing alerts, at most 50. Sort the map by its keys to get the most urgent alert first.
+             *     Empty if the caller lacks the permission read:alert.
              */
             alerts: {
                 [key: string]: components["schemas"]["AlertRow"];
             };
             /**
-             * @description The problems that need attention. The keys of this map give the order of urgency: when the
-             *     keys are sorted, the most urgent problem comes first.
+             * @description The problems that need attention. Sort the map by its keys to get the most urgent problem
+             *     first.
              */
             attention: {
                 [key: string]: components["schemas"]["Attention"];
@@ -4581,7 +4593,7 @@ export interface components {
                 };
                 /** @description The file of the alert's rule; empty for a built-in rule. */
                 file: string;
-                /** @description The identifier of the alert within its project. */
+                /** @description The alert's ID within its project: a hash of the alert's rule and labels. */
                 fingerprint: string;
                 firing_since?: components["schemas"]["Time"] | null;
                 /** @description The alert's labels. */
@@ -4731,17 +4743,17 @@ export interface components {
                 /** @description The node; absent if the replica is not placed. */
                 node?: string | null;
                 /**
-                 * @description The address of each port that has an address other than the node's. Each key is a port's
-                 *     name in the job file. The value is the address at which clients reach that port.
+                 * @description The IP addresses of the ports that are not reached at the node's address, by port name. Such
+                 *     a port has its own address in the job file, or is on an overlay network.
                  */
                 port_addresses?: {
                     [key: string]: string;
                 };
                 /**
                  * @description The ports at which clients reach the allocation. Each key is a port's name in the job file,
-                 *     and the value is the port number. Usually this is a port on the node. It is the port inside
-                 *     the container if the allocation uses only cluster networks. A cluster network is an overlay
-                 *     network that spans nodes.
+                 *     and the value is the port number. Usually this is a port on the node. If the port is reached
+                 *     only on a cluster network (an overlay network across nodes), it is the port inside the
+                 *     container.
                  */
                 ports: {
                     [key: string]: number;
@@ -4757,10 +4769,9 @@ export interface components {
                 reason_code?: string | null;
                 /**
                  * Format: int32
-                 * @description The replica's total number of restarts, counted over this allocation and the replica's
-                 *     earlier allocations that ran the same version of the job. Rescheduling the replica also
-                 *     counts as a restart. Absent if all of these restarts happened in this allocation. Also
-                 *     absent if this allocation has ended.
+                 * @description How often the replica was restarted or rescheduled while running this version of the job, in
+                 *     this allocation and in earlier ones. Absent if the number is the same as in the field
+                 *     `restarts`, or if this allocation has ended.
                  */
                 replica_restarts?: number | null;
                 /**
@@ -4773,7 +4784,7 @@ export interface components {
                 state: components["schemas"]["AllocationState"];
                 /**
                  * Format: int64
-                 * @description The version of the job.
+                 * @description The version of the job that the allocation runs.
                  */
                 version: number;
             }[];
@@ -4795,7 +4806,7 @@ export interface components {
                  *     store them are unreachable.
                  */
                 error?: string | null;
-                /** @description The stored files and symbolic links, by path. */
+                /** @description The stored files and symbolic links, ordered by path. */
                 files: components["schemas"]["ArtifactFile"][];
                 /** @description The step. */
                 step: string;
@@ -4861,7 +4872,7 @@ export interface components {
                 saves: string;
                 /** @description The backup's schedule, in words. */
                 schedule: string;
-                /** @description The backup's settings, with all defaults. */
+                /** @description The backup's settings, with defaults filled in for those that were left out. */
                 settings: components["schemas"]["BackupSettings"];
                 /** @description The backup's state; `pending` before its first run. */
                 status: components["schemas"]["BackupState"];
@@ -4870,7 +4881,7 @@ export interface components {
                  *     volume. The row whose data was saved longest ago comes first.
                  */
                 volumes: components["schemas"]["BackupVolumeRow"][];
-                /** @description Warnings about what the backup does not protect. */
+                /** @description Warnings about the backup, for example about volumes that it does not save. */
                 warnings: string[];
             }[];
             /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
@@ -4930,8 +4941,7 @@ export interface components {
             items: {
                 /**
                  * @description The reason why the deployment failed. Present only if the job was then reverted to an
-                 *     earlier version. The field `reason` describes both the failure and the revert, while this
-                 *     field describes only the failure.
+                 *     earlier version. It is the text of the field `reason` without the part about the revert.
                  */
                 cause?: string | null;
                 /** @description The time of the last change of the deployment's status. */
@@ -5056,9 +5066,8 @@ export interface components {
                 /** @description The image's platform, for example `linux/amd64`. Empty if the image has expired. */
                 platform: string;
                 /**
-                 * @description What is wrong with the image, and how to fix the problem. An example is a text that begins
-                 *     with `has expired or was removed`. To get a full sentence, put the image's name before the
-                 *     text.
+                 * @description What is wrong with the image, and how to fix the problem. The text is a sentence without its
+                 *     subject, such as `has expired or was removed …`. Put the image's name before it.
                  */
                 problem?: string | null;
                 /** @description The owning project. */
@@ -5078,7 +5087,7 @@ export interface components {
                  * @description The ID of the move, the backup run or the operation.
                  */
                 id: number;
-                /** @description The kind of the work. */
+                /** @description What is done with the volumes, for example a `move` or a `restore`. */
                 kind: components["schemas"]["VolumeWorkKind"];
                 /** @description The progress of the work, or what the work waits for, in words. */
                 message: string;
@@ -5212,8 +5221,8 @@ export interface components {
                 type: string;
                 /**
                  * Format: int32
-                 * @description The number of up-to-date replicas. Such a replica has the job's current version. In
-                 *     addition, it is either healthy or has exited with code 0.
+                 * @description The number of replicas that have the job's current version, and that are healthy or have
+                 *     exited with code 0.
                  */
                 up_to_date: number;
                 /**
@@ -5234,7 +5243,8 @@ export interface components {
                 /**
                  * @description The change that created the version: `created`, `updated`, `scaled`, `reverted` (after a
                  *     failed deployment), `rolled back`, `restarted`, `configured` (a variable that the job uses
-                 *     has changed), `secret changed`, `image changed`, `dependency changed`, `resized`.
+                 *     has changed), `secret changed`, `image changed`, `dependency changed` (restarted after the
+                 *     update of a job that it depends on), `resized` (only CPU or memory has changed).
                  */
                 change: string;
                 /**
@@ -5254,9 +5264,9 @@ export interface components {
                  */
                 is_rollback_target?: boolean;
                 /**
-                 * @description Warnings about the risks of rolling back to this version. There are two kinds of warning.
-                 *     One says that the version belongs to a release that was undone. The other says that the
-                 *     version depends on a batch job, such as a database migration, which may not have succeeded.
+                 * @description The risks of rolling back to this version. One risk is that the version belongs to a release
+                 *     that was undone. The other is that the version never ran successfully, and would start
+                 *     without waiting for a batch job that it depends on, such as a database migration.
                  */
                 rollback_warnings?: string[];
                 /**
@@ -5298,12 +5308,13 @@ export interface components {
                 cause?: string | null;
                 /**
                  * Format: int32
-                 * @description The number of times that the message was delivered; only for a delivery or dead letter.
+                 * @description The number of times that the message was delivered. Present only when the message is handed
+                 *     to a consumer, or is listed as a dead letter.
                  */
                 deliveries?: number | null;
                 /** @description The project that published the message. */
                 from: string;
-                /** @description The values of each header. */
+                /** @description The message's headers: for each header name, the list of its values. */
                 headers: {
                     [key: string]: string[];
                 };
@@ -5340,9 +5351,9 @@ export interface components {
             /** @description The rows, in the list's order. */
             items: {
                 /**
-                 * @description The outside jobs that may connect to the members of this network, each as `PROJECT/JOB`. An
-                 *     outside job gets this access when a job on the network lists the outside job under the job
-                 *     file key `allow`.
+                 * @description The jobs that are not on this network, but may connect to its members, each as
+                 *     `PROJECT/JOB`. To give a job this access, list it under the network's key `allow` in the job
+                 *     file of any job on the network.
                  */
                 allow: string[];
                 /** @description The allocations on the network, ordered by their IP addresses. */
@@ -5458,8 +5469,8 @@ export interface components {
                 /** @description The time when the operation began. */
                 started_at: components["schemas"]["Time"];
                 /**
-                 * @description The operation's state. Even if the state is `done`, some files may not have been restored.
-                 *     Each volume of the operation lists such files in the field `unread`.
+                 * @description The operation's state. Even in the state `done`, files can be missing if the backup snapshot
+                 *     was damaged. Each entry of `volumes` lists such files in its field `unread`.
                  */
                 status: components["schemas"]["OperationState"];
                 /**
@@ -5486,13 +5497,12 @@ export interface components {
                 problem?: string | null;
                 /**
                  * Format: int64
-                 * @description The round trip in microseconds, if the path works.
+                 * @description The round-trip time in microseconds, if the connection between the two nodes works.
                  */
                 round_trip_micros?: number | null;
                 /**
-                 * @description The node to which the test traffic was sent. Null if the test could not run. A fault of the
-                 *     sending node itself is reported as a separate result, in which this field names the sending
-                 *     node.
+                 * @description The node to which the test traffic was sent. Null if the test could not run. If this is the
+                 *     same node as `from`, the result reports a fault of the sending node itself.
                  */
                 to?: string | null;
             }[];
@@ -5528,8 +5538,8 @@ export interface components {
             /** @description The rows, in the list's order. */
             items: {
                 /**
-                 * @description The time limit for a requested node to join the cluster. The same limit applies when orch
-                 *     waits for a node to stop, and when orch waits for a lost node to reconnect.
+                 * @description How long orch waits for a requested node to join the cluster, for a node to stop, or for a
+                 *     lost node to reconnect.
                  */
                 boot_timeout: string;
                 /** @description The nodes that the provider is asked to start. */
@@ -5571,7 +5581,7 @@ export interface components {
                  *     the nodes that are being started.
                  */
                 wanted: number;
-                /** @description Warnings about what needs an operator. */
+                /** @description Warnings about problems of the pool that an operator must fix. */
                 warnings: string[];
             }[];
             /** @description The value to pass as the parameter `cursor` to get the next page. Absent on the last page. */
@@ -5654,10 +5664,10 @@ export interface components {
                 };
                 /**
                  * Format: double
-                 * @description How much of the cluster the project reserves, adjusted for the project's weight. For each
-                 *     resource, orch divides the amount that the project reserves by the cluster's total. The
-                 *     largest result, divided by the setting `weight`, is the share. When replicas of equal
-                 *     priority wait for a node, the project with the lowest share goes first.
+                 * @description How much of the cluster the project reserves, adjusted for the project's weight. It is the
+                 *     largest fraction that the project reserves of any one of the cluster's resources, divided by
+                 *     `weight`. When replicas of equal priority wait for a node, those of the project with the
+                 *     lowest share are placed first.
                  */
                 share: number;
                 /** @description The project's state. */
@@ -5747,7 +5757,7 @@ export interface components {
                  *     includes muted alerts, for example alerts that a user has silenced.
                  */
                 queued: number;
-                /** @description The time after which a notification is repeated. */
+                /** @description How often a notification is sent again while its alerts keep firing. */
                 repeat_interval: string;
                 /** @description The state of deliveries to the receiver. */
                 state: components["schemas"]["ReceiverState"];
@@ -5806,9 +5816,9 @@ export interface components {
                  */
                 state: components["schemas"]["ReleaseState"];
                 /**
-                 * @description The reason why the cluster could not undo something. There are two cases. In the first, this
-                 *     release has failed, and its automatic undo (the option `atomic`) was refused. In the second,
-                 *     this release is itself an undo, and one job could not return to its earlier definition.
+                 * @description If this release has failed and has the option `atomic`: the reason why the cluster could not
+                 *     undo it automatically. If this release is itself an undo: the reason why one of its jobs
+                 *     could not return to its earlier definition.
                  */
                 undo_refusal?: string | null;
                 undo_state?: components["schemas"]["ReleaseState"] | null;
@@ -5851,8 +5861,8 @@ export interface components {
                 /** @description Whether the value is JSON. */
                 json: boolean;
                 /**
-                 * @description Whether the variable is locked, which prevents overriding. Normally, a project can override
-                 *     a variable of the cluster, and a job can override a variable that it inherits.
+                 * @description Whether the variable is locked. Projects inherit the cluster's variables, and jobs inherit
+                 *     their project's. They can override an inherited value unless it is locked.
                  */
                 locked: boolean;
                 /**
@@ -5876,7 +5886,10 @@ export interface components {
                  *     bindings that the caller may see.
                  */
                 bindings: components["schemas"]["BindingRow"][];
-                /** @description Whether the role is one of the four predefined roles that every cluster has. */
+                /**
+                 * @description Whether the role is one of those that every cluster has: `viewer`, `operator`, `developer`
+                 *     and `admin`.
+                 */
                 built_in: boolean;
                 /** @description The role's name. */
                 name: string;
@@ -5981,9 +5994,8 @@ export interface components {
                  */
                 steps_ended: number;
                 /**
-                 * @description A shorter form of the field `message`, which explains the current state. `message` may end
-                 *     by suggesting a command that continues the run. This field has the same text without that
-                 *     suggestion. Absent if `message` suggests no command.
+                 * @description If the field `message` ends by suggesting a command that continues the run, this is the same
+                 *     text without that suggestion. Otherwise absent.
                  */
                 summary?: string | null;
                 /**
@@ -5992,10 +6004,10 @@ export interface components {
                  */
                 time?: string | null;
                 /**
-                 * @description What started the run: `hand` (a manual request), `schedule`, `webhook`, `run` (another run),
-                 *     `variable` (a variable was written), `push` (a Git commit), `backfill` (a request to catch
-                 *     up on past scheduled times), `completed` (another job has succeeded), `failed` (another job
-                 *     has failed), or `deployed` (another job was deployed).
+                 * @description What started the run: `hand` (a manual request), `schedule`, `webhook`, `run` (a step of
+                 *     another run), `variable` (a variable was written), `push` (a Git commit), `backfill` (a
+                 *     request to catch up on past scheduled times), `completed` (another job has succeeded),
+                 *     `failed` (another job has failed), or `deployed` (another job was deployed).
                  */
                 trigger: string;
                 /**
@@ -6083,9 +6095,9 @@ export interface components {
                 fault_message?: string | null;
                 /**
                  * Format: int32
-                 * @description The newest storage format that this server supports. The format in which servers store the
-                 *     cluster's state has a version number, such as 5 for orch 0.5. The cluster uses the newest
-                 *     format that all servers support. Absent if the server is unreachable.
+                 * @description The version number of the newest format in which this server can store the cluster's state,
+                 *     such as 5 for orch 0.5. The cluster uses the newest format that all servers support. Absent
+                 *     if the server is unreachable.
                  */
                 format?: number | null;
                 /** @description The ID of the server's data directory, as 16 hexadecimal digits. */
@@ -6348,7 +6360,10 @@ export interface components {
                 messages: number;
                 /** @description The topic's name in its project. */
                 name: string;
-                /** @description The behaviour of a full topic: `reject` or `drop-oldest`. */
+                /**
+                 * @description What a full topic does: `reject` refuses new messages, and `drop-oldest` removes the oldest
+                 *     messages to make space.
+                 */
                 on_full: string;
                 /** @description The owning project. */
                 project: string;
@@ -6398,8 +6413,8 @@ export interface components {
                 /** @description Whether the variable's value is JSON. */
                 json?: boolean;
                 /**
-                 * @description Whether the variable is locked, which prevents overriding. Normally, a project can override
-                 *     a variable of the cluster, and a job can override a variable that it inherits.
+                 * @description Whether the variable is locked. Projects inherit the cluster's variables, and jobs inherit
+                 *     their project's. They can override an inherited value unless it is locked.
                  */
                 locked?: boolean;
                 /** @description The time when the variable was last written. */
@@ -6447,8 +6462,8 @@ export interface components {
                  */
                 compared: number;
                 /**
-                 * @description Whether the move has ended. False as long as the move waits for the moved jobs to become
-                 *     ready.
+                 * @description Whether the move has ended. Still false after the jobs have switched to the new node, while
+                 *     the move waits for them to become ready.
                  */
                 ended: boolean;
                 /**
@@ -6529,7 +6544,8 @@ export interface components {
             items: {
                 /**
                  * Format: int64
-                 * @description The number of cancelled cutover attempts.
+                 * @description A counter that increases whenever a cutover is cancelled or the import starts over. Pass it
+                 *     in the step `cut_over`, so that a cancelled request can't take effect later.
                  */
                 attempt: number;
                 /**
@@ -6539,12 +6555,12 @@ export interface components {
                 bytes: number;
                 clients?: components["schemas"]["ZkClients"] | null;
                 /**
-                 * @description The zxid at which a verification of the copy was requested; null once the verification is
-                 *     done. The verification copies the source a second time, and compares the two copies.
+                 * @description The copy's zxid when a verification was requested; null once the verification is done. The
+                 *     verification copies the source a second time, and compares the two copies.
                  */
                 compare_since?: string | null;
                 /**
-                 * @description The zxid at which the copy last passed a verification. The verification copies the source a
+                 * @description The copy's zxid when it last passed a verification. The verification copies the source a
                  *     second time, and compares the two copies.
                  */
                 compared_at?: string | null;
@@ -6554,15 +6570,15 @@ export interface components {
                 /** @description The digest of the copy. */
                 digest: string;
                 /**
-                 * @description The digest that a ZooKeeper server would compute for the copy if that server's character set
-                 *     were ASCII. The same tree can have a different digest in each character set. If the source's
-                 *     servers use ASCII, compare their digest with this value.
+                 * @description The copy's digest as computed with the character set ASCII. A ZooKeeper server's digest
+                 *     depends on its default character set, so compare with this value if the source's servers use
+                 *     ASCII.
                  */
                 digest_ascii: string;
                 /**
-                 * @description The digest that a ZooKeeper server would compute for the copy if that server's character set
-                 *     were ISO 8859-1. The same tree can have a different digest in each character set. If the
-                 *     source's servers use ISO 8859-1, compare their digest with this value.
+                 * @description The copy's digest as computed with the character set ISO 8859-1. A ZooKeeper server's digest
+                 *     depends on its default character set, so compare with this value if the source's servers use
+                 *     ISO 8859-1.
                  */
                 digest_latin1?: string;
                 /**
@@ -6591,8 +6607,9 @@ export interface components {
                 heard_ms_ago?: number | null;
                 /**
                  * @description Whether orch still refuses connections from ZooKeeper clients, although the import has
-                 *     ended. orch refuses clients while a live migration is copying. If the migration is aborted,
-                 *     orch keeps refusing them, because they would not find their data or their sessions in orch.
+                 *     ended. orch refuses clients while a live migration is copying. If the migration is aborted
+                 *     or rolled back, orch refuses them afterwards too, because they would not find their data or
+                 *     their sessions in orch.
                  */
                 keeps_closed: boolean;
                 /**
@@ -6612,7 +6629,7 @@ export interface components {
                 merged?: components["schemas"]["ZkMerged"] | null;
                 /**
                  * Format: int64
-                 * @description The number of transactions after which the checksums of the copy and of the source differed.
+                 * @description The number of transactions after which the digests of the copy and of the source differed.
                  */
                 mismatches: number;
                 /** @description The import's name. */
@@ -6648,9 +6665,9 @@ export interface components {
                  *     source have the same digest after applying that transaction.
                  */
                 proven: number;
-                /** @description The reason why the import was stopped or aborted. */
+                /** @description The reason why the import was stopped or aborted, or has started over. */
                 reason: string;
-                /** @description A stable, machine-readable code for why the import was stopped or aborted, if there is one. */
+                /** @description A stable, machine-readable code for the text in `reason`, if there is one. */
                 reason_code?: string | null;
                 /**
                  * Format: int64
@@ -6680,7 +6697,8 @@ export interface components {
                  */
                 unknown_acls?: number;
                 /**
-                 * @description The zxid of the first transaction after which the copy could not be verified against the
+                 * @description The zxid since which the copy is unverified, because its digest differed from the source's.
+                 *     Null again once the digests match, or the copy is found equal to a second copy of the
                  *     source.
                  */
                 unverified_since?: string | null;
@@ -6695,11 +6713,11 @@ export interface components {
             /** @description The rows, in the list's order. */
             items: {
                 /**
-                 * @description The paths of the session's first ten ephemeral znodes. Long paths are shortened. A session
-                 *     in the state `revoked` is an exception. Such a session was ended when a snapshot of the
-                 *     cluster's state was restored, but the client may still believe that it holds its locks. For
-                 *     a revoked session, the list has the parent paths of the ephemeral znodes. Other clients
-                 *     can't create ephemeral znodes under these parents yet.
+                 * @description The paths of the session's first ten ephemeral znodes. Long paths are shortened. For a
+                 *     `revoked` session (one that was ended by restoring a snapshot of the cluster's state), the
+                 *     list has the parents of those znodes instead. Its client may still believe that it holds its
+                 *     locks, so other clients can't create ephemeral znodes under these parents until that client
+                 *     reconnects or the session times out.
                  */
                 ephemeral_paths: string[];
                 /**
@@ -6761,13 +6779,12 @@ export interface components {
             problem?: string | null;
             /**
              * Format: int64
-             * @description The round trip in microseconds, if the path works.
+             * @description The round-trip time in microseconds, if the connection between the two nodes works.
              */
             round_trip_micros?: number | null;
             /**
-             * @description The node to which the test traffic was sent. Null if the test could not run. A fault of the
-             *     sending node itself is reported as a separate result, in which this field names the sending
-             *     node.
+             * @description The node to which the test traffic was sent. Null if the test could not run. If this is the
+             *     same node as `from`, the result reports a fault of the sending node itself.
              */
             to?: string | null;
         };
@@ -7000,8 +7017,8 @@ export interface components {
          */
         PoolRow: {
             /**
-             * @description The time limit for a requested node to join the cluster. The same limit applies when orch
-             *     waits for a node to stop, and when orch waits for a lost node to reconnect.
+             * @description How long orch waits for a requested node to join the cluster, for a node to stop, or for a
+             *     lost node to reconnect.
              */
             boot_timeout: string;
             /** @description The nodes that the provider is asked to start. */
@@ -7043,7 +7060,7 @@ export interface components {
              *     the nodes that are being started.
              */
             wanted: number;
-            /** @description Warnings about what needs an operator. */
+            /** @description Warnings about problems of the pool that an operator must fix. */
             warnings: string[];
         };
         /**
@@ -7056,10 +7073,9 @@ export interface components {
         PoolRowState: "steady" | "growing" | "shrinking" | "paused";
         /**
          * @description The status of the preview of one Git branch. A preview is a temporary project that runs the jobs
-         *     of one branch. Previews are configured on a source. A source is an object that tells the cluster
-         *     to deploy job files from a Git repository. The source has a pattern for the names of the
-         *     branches that get a preview. Each matching branch has a row. To deploy a branch, orch creates a
-         *     separate source for that branch in the preview's project.
+         *     of one branch. You turn previews on in a source, which tells the cluster to deploy job files
+         *     from a Git repository. Each branch that matches the source's pattern has a row. orch deploys the
+         *     branch through a second source, which it creates in the preview's project.
          */
         PreviewRow: {
             /** @description The branch's name. */
@@ -7072,14 +7088,14 @@ export interface components {
             /** @description The reason why the preview is in its current state. */
             message: string;
             /**
-             * @description The name of the preview's temporary project. In this project, the source that deploys the
-             *     branch has the same name as the source on which the previews are configured.
+             * @description The name of the preview's temporary project. The source that orch creates in this project
+             *     has the same name as the original source.
              */
             project: string;
             /**
              * @description The preview's state. While the preview exists, this is the state of the source that deploys
              *     the branch into the preview's project. If the branch currently has no preview, the value is
-             *     `waiting`, `refused` or `ended`.
+             *     `waiting` (not created yet), `refused` (see `message`) or `ended` (expired or deleted).
              */
             state: components["schemas"]["SourceRowState"];
         };
@@ -7111,16 +7127,16 @@ export interface components {
              */
             limit?: number | null;
             /**
-             * @description The quota of each preview's project [default: cpu=2,memory=4Gi,replicas=20,jobs=20]. Where
-             *     the template project's quota is lower than one of these default values, the lower value
-             *     becomes the default.
+             * @description The quota of each preview's project [default: cpu=2,memory=4Gi,replicas=20,jobs=20]. Each of
+             *     these defaults is capped at the template project's own quota for that resource.
              */
             max?: string | null;
             /** @description Whether scheduled workflows also run on their schedules in previews. */
             schedules?: boolean;
             /**
-             * @description Whether the secrets of the template project are copied to each preview. This is allowed only
-             *     if the template project is not the project that owns the source (the Git repository).
+             * @description Whether the secrets of the template project are copied to each preview. Every branch with a
+             *     preview can then read them. So `like` must name a separate template project, not the project
+             *     that owns the source.
              */
             secrets?: boolean;
         };
@@ -7153,8 +7169,8 @@ export interface components {
         /** @description An error response, as `application/problem+json`. */
         ProblemDetails: {
             /**
-             * @description A stable code: `not_found`, `conflict`, `invalid`, `too_large`, `key_reused`,
-             *     `name_taken`, `no_leader`, `outcome_unknown`, `stopping`, …
+             * @description A stable, machine-readable code for the kind of error: `not_found`, `conflict`, `invalid`,
+             *     `too_large`, `key_reused`, `name_taken`, `no_leader`, `outcome_unknown`, `stopping`, …
              */
             code: string;
             /** @description What is wrong with this request, and what to do about it. */
@@ -7342,7 +7358,8 @@ export interface components {
         };
         /**
          * @description A project, as the API returns it. A project is a namespace that owns jobs, secrets, variables
-         *     and volumes. It has its own quota, and gives roles to API tokens.
+         *     and volumes. It has its own quota. An API token can have a role (a set of permissions) in the
+         *     project.
          */
         ProjectRow: {
             /** @description The time when the project was created. */
@@ -7418,10 +7435,10 @@ export interface components {
             };
             /**
              * Format: double
-             * @description How much of the cluster the project reserves, adjusted for the project's weight. For each
-             *     resource, orch divides the amount that the project reserves by the cluster's total. The
-             *     largest result, divided by the setting `weight`, is the share. When replicas of equal
-             *     priority wait for a node, the project with the lowest share goes first.
+             * @description How much of the cluster the project reserves, adjusted for the project's weight. It is the
+             *     largest fraction that the project reserves of any one of the cluster's resources, divided by
+             *     `weight`. When replicas of equal priority wait for a node, those of the project with the
+             *     lowest share are placed first.
              */
             share: number;
             /** @description The project's state. */
@@ -7468,9 +7485,9 @@ export interface components {
              */
             more_names?: number;
             /**
-             * @description The host names, URL paths, volumes and networks that this project may use. Each one is
-             *     either owned by this project, or shared with this project by another project. Shared entries
-             *     are listed first. If the list is long, some entries that are not shared are left out.
+             * @description The host names, URL paths, volumes and networks that this project may use. The project owns
+             *     each one, or another project shares it with this project. Shared entries come first. At most
+             *     1000 entries are listed; `more_names` counts the rest.
              */
             names?: components["schemas"]["NameRow"][];
             /**
@@ -7525,7 +7542,7 @@ export interface components {
             projects: {
                 [key: string]: components["schemas"]["ProjectRow"];
             };
-            /** @description The resource usage of each project's replicas. */
+            /** @description The resource usage of each project's replicas, by project name. */
             used: {
                 [key: string]: components["schemas"]["Used"];
             };
@@ -7540,9 +7557,8 @@ export interface components {
              */
             lost?: string[];
             /**
-             * @description Warnings about missing status reports. A proxy can itself be run as an orch job. Each
-             *     warning is about such a proxy, from which the responding server has no status report. Each
-             *     warning includes a remedy.
+             * @description Warnings about proxies that are not in `items`, because the responding server gets no status
+             *     reports from them. Such a proxy may miss changes of jobs. Each warning includes a remedy.
              */
             warnings?: string[];
         };
@@ -7570,8 +7586,8 @@ export interface components {
          */
         ProxyRow: {
             /**
-             * @description The address of the proxy: either the proxy's host, or the address on which the proxy
-             *     listens.
+             * @description The IP address on which the proxy listens. If the proxy listens on all addresses, this is
+             *     the name of its host instead.
              */
             address: string;
             /** @description The names of the features that the proxy supports. Absent if its version is 0.4 or older. */
@@ -7639,7 +7655,7 @@ export interface components {
              */
             count: number | null;
             /**
-             * @description How long to wait for the first delivery [default: 0s].
+             * @description How long the request waits for a message if none is available [default: 0s].
              * @default null
              */
             wait: string | null;
@@ -7677,8 +7693,9 @@ export interface components {
             /** @description S3's access key ID. */
             access_key_id?: string | null;
             /**
-             * @description The password of the restic repository. The cluster does not store the password itself. It
-             *     stores the repository's key instead, in encrypted form.
+             * @description The password of the restic repository. The cluster does not store the password. It stores
+             *     only the repository's encryption key, which the password unlocks, and keeps that key
+             *     encrypted.
              */
             password?: string | null;
             /** @description S3's secret access key. */
@@ -7698,8 +7715,8 @@ export interface components {
          */
         PutPool: {
             /**
-             * @description The time limit for a requested node to join the cluster. The same limit applies when orch
-             *     waits for a node to stop, and when orch waits for a lost node to reconnect [default: 10m].
+             * @description How long orch waits for a requested node to join the cluster, for a node to stop, or for a
+             *     lost node to reconnect [default: 10m].
              */
             boot_timeout?: string | null;
             /**
@@ -7787,8 +7804,8 @@ export interface components {
                 [key: string]: string;
             };
             /**
-             * @description The time after which a notification is sent again [default: 4h; 1m for receivers of the
-             *     types alertmanager and heartbeat].
+             * @description How often a notification is sent again while its alerts keep firing [default: 4h; 1m for
+             *     receivers of the types alertmanager and heartbeat].
              * @default null
              */
             repeat_interval: string | null;
@@ -7936,8 +7953,8 @@ export interface components {
             /**
              * Format: double
              * @description The amount that the project reserves beyond its guarantee. orch may stop (preempt) the
-             *     replicas that exceed the guarantee, to make room for other replicas. Reported only for
-             *     `cpu`, `memory`, `disk` and `gpu`.
+             *     replicas that exceed the guarantee, for example to meet another project's guarantee.
+             *     Reported only for `cpu`, `memory`, `disk` and `gpu`.
              */
             borrowed?: number | null;
             /**
@@ -7966,8 +7983,8 @@ export interface components {
         /** @description A request to raise the spending limits of one run of a workflow, or of one of its steps. */
         RaiseBudget: {
             /**
-             * @description The new limits, by the name of the amount, such as `cost`. Each is the new total, not an
-             *     increase.
+             * @description The new limits, by kind of spending, for example `{"cost": 20}`. Each is the new total, not
+             *     an increase.
              */
             limits: {
                 [key: string]: number;
@@ -8128,7 +8145,7 @@ export interface components {
              *     includes muted alerts, for example alerts that a user has silenced.
              */
             queued: number;
-            /** @description The time after which a notification is repeated. */
+            /** @description How often a notification is sent again while its alerts keep firing. */
             repeat_interval: string;
             /** @description The state of deliveries to the receiver. */
             state: components["schemas"]["ReceiverState"];
@@ -8142,8 +8159,9 @@ export interface components {
         };
         /**
          * @description Whether notifications about alerts reach a receiver. `unused`: nothing was delivered to the
-         *     receiver yet. `healthy`: deliveries succeed. `failing`: deliveries fail. `paused`:
-         *     deliveries were paused when the cluster's state was restored from a snapshot.
+         *     receiver yet. `healthy`: deliveries succeed. `failing`: deliveries fail. `paused`: the
+         *     cluster was restored from another cluster's snapshot, and sends nothing so that the two
+         *     don't send the same alerts; `orch snapshot resume` ends the pause.
          * @enum {string}
          */
         ReceiverState: "unused" | "healthy" | "failing" | "paused";
@@ -8160,8 +8178,8 @@ export interface components {
          */
         RecoverVolumes: {
             /**
-             * @description Whether to recover the missing volumes of all projects. If true, the caller's permission to
-             *     recover volumes must apply to the whole cluster.
+             * @description Whether to recover the missing volumes of all projects. If true, the caller needs permission
+             *     to recover volumes in the whole cluster, not only in one project.
              * @default false
              */
             all_projects: boolean;
@@ -8203,9 +8221,9 @@ export interface components {
              */
             only_shown: boolean;
             /**
-             * @description The planned recoveries that the caller has reviewed: the list `volumes` from the response to
-             *     an earlier dry run. If given, the request is refused if it would start any recovery other
-             *     than those in the list.
+             * @description Guards against a plan that has changed since you reviewed it. Pass the list `volumes` from
+             *     the response to a dry run. The request is then refused if it would start any recovery that
+             *     is not in this list.
              * @default null
              */
             shown: components["schemas"]["RecoveredVolume"][] | null;
@@ -8236,9 +8254,8 @@ export interface components {
             node?: string | null;
             /**
              * Format: int32
-             * @description A number that identifies the missing copy among the volume's copies on the same node,
-             *     starting at 0. One node can have several copies of a volume if each replica has its own
-             *     copy.
+             * @description Which of the volume's copies on the node `from` is missing, counted from 0. A node can have
+             *     several copies of a volume if each replica has its own.
              */
             number: number;
             /** @description The volume's project. */
@@ -8334,9 +8351,9 @@ export interface components {
         ReleaseJobRow: {
             /**
              * Format: int64
-             * @description The job version that this release deploys. A release can deploy a definition that the job
-             *     has had before, because the job is unchanged or because the release is an undo. The value is
-             *     then the number of the version that introduced that definition.
+             * @description The job version that this release deploys. If the job is unchanged or the release is an
+             *     undo, this is the older version whose definition is reused. For example, if an undo creates
+             *     version 5 as a copy of version 3, the value is 3.
              */
             after: number;
             /**
@@ -8348,9 +8365,9 @@ export interface components {
             before?: number | null;
             blocked_by?: components["schemas"]["BlockingJob"] | null;
             /**
-             * @description Whether the undo of this job is postponed. An undo can move load balancer routes from this
-             *     job back to another job. Until that other job is running successfully, this job keeps its
-             *     current version and continues to serve the routes.
+             * @description Whether this job's return to its earlier version is postponed, in a release that is an undo.
+             *     That happens if the undo moves load balancer routes from this job back to another job. This
+             *     job keeps its current version and serves the routes until the other job is up.
              */
             deferred?: boolean;
             /**
@@ -8421,11 +8438,9 @@ export interface components {
              */
             pull?: boolean;
             /**
-             * @description Pins images to exact digests. This is for images that you have pushed to the cluster before
-             *     this request. Each key is an image name. Each value maps a platform to the digest that your
-             *     push returned. The jobs then use your image, even if someone has since pushed another image
-             *     under the same name. A pushed image belongs to a project, and is pinned only for that
-             *     project's jobs.
+             * @description The digests of images that you have pushed to the cluster, as `{IMAGE: {PLATFORM: DIGEST}}`.
+             *     The jobs then use exactly these images, even if someone has since pushed others under the
+             *     same names. A digest applies only to the jobs of the project to which the image was pushed.
              */
             pushed?: {
                 [key: string]: {
@@ -8484,9 +8499,9 @@ export interface components {
              */
             state: components["schemas"]["ReleaseState"];
             /**
-             * @description The reason why the cluster could not undo something. There are two cases. In the first, this
-             *     release has failed, and its automatic undo (the option `atomic`) was refused. In the second,
-             *     this release is itself an undo, and one job could not return to its earlier definition.
+             * @description If this release has failed and has the option `atomic`: the reason why the cluster could not
+             *     undo it automatically. If this release is itself an undo: the reason why one of its jobs
+             *     could not return to its earlier definition.
              */
             undo_refusal?: string | null;
             undo_state?: components["schemas"]["ReleaseState"] | null;
@@ -8542,8 +8557,8 @@ export interface components {
          * @description The progress of stopping a job as part of a release. A release is a submission of several
          *     jobs as one unit, and can also stop jobs. `pending`: the job will stop when the release's
          *     other jobs are up. `stopped`: the release has stopped the job. `left_undone`: the release
-         *     has ended without stopping the job. `cancelled`: the release no longer needs to stop the
-         *     job. Someone has submitted the job again, stopped the job separately, or undone the release.
+         *     has ended without stopping the job. `cancelled`: the release will not stop the job, because
+         *     someone has submitted the job again, stopped it separately, or undone the release.
          * @enum {string}
          */
         RemovalState: "pending" | "stopped" | "left_undone" | "cancelled";
@@ -8687,10 +8702,9 @@ export interface components {
             zk_sessions_kept?: number | null;
             /**
              * Format: int64
-             * @description orch can act as a ZooKeeper server. This field counts the sessions of ZooKeeper clients that
-             *     the restore has made invalid. Such a client may not know that yet, and may still rely on its
-             *     locks. So orch gives those locks to nobody else until the client reconnects, or until its
-             *     session timeout has passed.
+             * @description orch can act as a ZooKeeper server. This is the number of ZooKeeper clients that may not
+             *     know yet that the restore has ended their sessions and taken their locks. No other client
+             *     gets such a lock until its old holder reconnects, or the old session times out.
              */
             zk_sessions_revoked?: number | null;
         };
@@ -8730,8 +8744,8 @@ export interface components {
             /** @description Whether the value is JSON. */
             json: boolean;
             /**
-             * @description Whether the variable is locked, which prevents overriding. Normally, a project can override
-             *     a variable of the cluster, and a job can override a variable that it inherits.
+             * @description Whether the variable is locked. Projects inherit the cluster's variables, and jobs inherit
+             *     their project's. They can override an inherited value unless it is locked.
              */
             locked: boolean;
             /**
@@ -8765,7 +8779,10 @@ export interface components {
              *     bindings that the caller may see.
              */
             bindings: components["schemas"]["BindingRow"][];
-            /** @description Whether the role is one of the four predefined roles that every cluster has. */
+            /**
+             * @description Whether the role is one of those that every cluster has: `viewer`, `operator`, `developer`
+             *     and `admin`.
+             */
             built_in: boolean;
             /** @description The role's name. */
             name: string;
@@ -8777,8 +8794,8 @@ export interface components {
             /**
              * Format: int64
              * @description The version to roll back to [default: the last healthy version that differs from the current
-             *     one]. Several jobs can be submitted together as a release. If a release failed and was
-             *     undone, the version from that release is never chosen as the default.
+             *     one]. The default skips versions from a release (a set of jobs submitted together) that
+             *     failed and was undone.
              */
             version?: number | null;
         };
@@ -8788,10 +8805,9 @@ export interface components {
          */
         RollbackSource: {
             /**
-             * @description Whether to apply a commit that would give jobs new, empty volumes; by default, orch refuses
-             *     it. This happens if the commit renames a directory with a Compose file, and the source
-             *     deploys each such directory as its own application (the setting `separate`). The directory's
-             *     name is then part of each volume's name.
+             * @description Whether to apply a commit that gives jobs new, empty volumes in place of their data. By
+             *     default, a source with the setting `separate` refuses such a commit. An example is a commit
+             *     that renames a Compose file's directory, and so changes the volumes' names.
              */
             accept_empty?: boolean;
             /**
@@ -8948,9 +8964,8 @@ export interface components {
              */
             steps_ended: number;
             /**
-             * @description A shorter form of the field `message`, which explains the current state. `message` may end
-             *     by suggesting a command that continues the run. This field has the same text without that
-             *     suggestion. Absent if `message` suggests no command.
+             * @description If the field `message` ends by suggesting a command that continues the run, this is the same
+             *     text without that suggestion. Otherwise absent.
              */
             summary?: string | null;
             /**
@@ -8959,10 +8974,10 @@ export interface components {
              */
             time?: string | null;
             /**
-             * @description What started the run: `hand` (a manual request), `schedule`, `webhook`, `run` (another run),
-             *     `variable` (a variable was written), `push` (a Git commit), `backfill` (a request to catch
-             *     up on past scheduled times), `completed` (another job has succeeded), `failed` (another job
-             *     has failed), or `deployed` (another job was deployed).
+             * @description What started the run: `hand` (a manual request), `schedule`, `webhook`, `run` (a step of
+             *     another run), `variable` (a variable was written), `push` (a Git commit), `backfill` (a
+             *     request to catch up on past scheduled times), `completed` (another job has succeeded),
+             *     `failed` (another job has failed), or `deployed` (another job was deployed).
              */
             trigger: string;
             /**
@@ -9059,7 +9074,7 @@ export interface components {
          *     of a workflow. The server sends this data and its updates over a WebSocket.
          */
         RunsView: {
-            /** @description Steps that wait for approval. */
+            /** @description The workflow steps that wait for a person's approval, by `PROJECT/RUN/STEP`. */
             gates: {
                 [key: string]: components["schemas"]["GateLine"];
             };
@@ -9186,9 +9201,9 @@ export interface components {
             fault_message?: string | null;
             /**
              * Format: int32
-             * @description The newest storage format that this server supports. The format in which servers store the
-             *     cluster's state has a version number, such as 5 for orch 0.5. The cluster uses the newest
-             *     format that all servers support. Absent if the server is unreachable.
+             * @description The version number of the newest format in which this server can store the cluster's state,
+             *     such as 5 for orch 0.5. The cluster uses the newest format that all servers support. Absent
+             *     if the server is unreachable.
              */
             format?: number | null;
             /** @description The ID of the server's data directory, as 16 hexadecimal digits. */
@@ -9276,7 +9291,8 @@ export interface components {
         SessionOpened: {
             /**
              * @description The half of the session's credential that later requests must send in the header
-             *     `Orch-Session`. The other half is in the cookie, and a request needs both.
+             *     `Orch-Session`. The other half is in the cookie. A request needs both, so that a program
+             *     which gets only the cookie can't use the session.
              */
             session: string;
         };
@@ -9292,8 +9308,7 @@ export interface components {
              */
             else: string | null;
             /**
-             * @description The new limits, by the name of the amount that they limit, such as `cost`. Null removes a
-             *     limit.
+             * @description The new limits, by kind of spending, for example `{"cost": 20}`. Null removes a limit.
              * @default {}
              */
             limits: {
@@ -9387,16 +9402,16 @@ export interface components {
          */
         Source: {
             /**
-             * @description The variable's effect on the key's final value: `used`, `partly used`, `overridden` or
-             *     `ignored`. `overridden`: a more specific layer sets the key. `ignored`: a more general layer
-             *     has locked the key.
+             * @description The variable's effect on the key's final value: `used`; `partly used` (only some fields of
+             *     its JSON value apply); `overridden` (a more specific layer sets the key); or `ignored` (a
+             *     more general layer has locked the key).
              */
             effect: string;
             /** @description The variable's layer: `cluster`, `project` or `job`. */
             layer: string;
             /**
-             * @description Whether the variable is locked, which prevents overriding. Normally, a project can override
-             *     a variable of the cluster, and a job can override a variable that it inherits.
+             * @description Whether the variable is locked. Projects inherit the cluster's variables, and jobs inherit
+             *     their project's. They can override an inherited value unless it is locked.
              */
             locked: boolean;
             /**
@@ -9440,10 +9455,10 @@ export interface components {
         SourceDiffRow: {
             /**
              * @description What the sync does with the object: `create`, `update`, `start`, `adopt`, `prune` or
-             *     `orphan`. `adopt`: the object already exists and matches the repository, so the sync only
-             *     takes over its management. `prune`: the repository no longer defines the object, so the sync
-             *     stops or removes it. `orphan`: the repository no longer defines the object, but the sync
-             *     leaves it in the cluster.
+             *     `orphan`. `start`: the sync starts a stopped job again. `adopt`: the object already exists
+             *     and matches the repository, so the sync only takes over its management. `prune`: the
+             *     repository no longer defines the object, so the sync stops or removes it. `orphan`: the
+             *     repository no longer defines the object, but the sync leaves it in the cluster.
              */
             action: string;
             /** @description The caller that has changed the object by hand, if the sync would undo that change. */
@@ -9452,7 +9467,7 @@ export interface components {
             changes: components["schemas"]["FieldChange"][];
             /** @description The file that defines the item; empty if none does. */
             file: string;
-            /** @description The kind of the item. */
+            /** @description What the item is, for example a `job` or a `variable`. */
             kind: components["schemas"]["SourceItemKind"];
             /** @description The item's name. */
             name: string;
@@ -9473,7 +9488,7 @@ export interface components {
             changed_by?: string | null;
             /** @description The health of a job: `healthy`, `progressing` or `degraded`. */
             health?: string | null;
-            /** @description The kind of the item. */
+            /** @description What the item is, for example a `job` or a `variable`. */
             kind: components["schemas"]["SourceItemKind"];
             /** @description The item's name; `JOB:PATH` for a variable of a job. */
             name: string;
@@ -9572,15 +9587,15 @@ export interface components {
         };
         /**
          * @description The state of a source or of a preview, in a response. A source is a Git repository from
-         *     which orch deploys. A preview is a temporary deployment of one branch. `out_of_sync`: the
-         *     source does not deploy yet. It waits for a manual request, or for another source that must
-         *     deploy each commit first. `drifted`: something was changed by hand. `reverted`: a job's
-         *     deployment was undone. `held`: the source stays at an older commit after a rollback.
-         *     `blocked`: a confirmation is needed to remove objects that the repository no longer defines.
-         *     `unreachable`: requests to the Git server fail, or the branch or tag does not exist. The
-         *     following three states apply only to previews. `waiting`: the preview is yet to be created.
-         *     `refused`: the preview could not be created. `ended`: the preview has expired or was
-         *     deleted.
+         *     which orch deploys. A preview is a temporary deployment of one branch. `out_of_sync`: a
+         *     commit is not applied yet, because the source syncs only on request, or because another
+         *     source (such as staging) must deploy the commit first. `drifted`: something was changed by
+         *     hand. `reverted`: a job's deployment was undone. `held`: the source stays at an older commit
+         *     after a rollback. `blocked`: a confirmation is needed to remove objects that the repository
+         *     no longer defines. `unreachable`: requests to the Git server fail, or the branch or tag does
+         *     not exist. The following three states apply only to previews. `waiting`: the preview is yet
+         *     to be created. `refused`: the preview could not be created. `ended`: the preview has expired
+         *     or was deleted.
          * @enum {string}
          */
         SourceRowState: "pending" | "syncing" | "deploying" | "synced" | "out_of_sync" | "drifted" | "reverted" | "blocked" | "held" | "suspended" | "failed" | "unreachable" | "waiting" | "refused" | "ended";
@@ -9632,9 +9647,9 @@ export interface components {
              */
             put_by: string;
             /**
-             * @description A warning that the source's settings were last saved by a caller who has since lost access,
-             *     for example because a token was revoked. Someone who is responsible for the source has to
-             *     save the settings again. Absent if orch has suspended the source for this reason.
+             * @description A warning that the caller who last saved the source's settings has since lost access, for
+             *     example by a revoked token. Someone responsible for the source must save them again. Present
+             *     only if an older version of orch saved them; otherwise orch suspends the source.
              */
             put_by_warning?: string | null;
             /**
@@ -9650,8 +9665,9 @@ export interface components {
         };
         /**
          * @description One row of a report on spending. It covers a project, a workflow, one run of a workflow, or one
-         *     step. Spending is counted in named amounts. The amount `cost` is money. Steps can report other
-         *     amounts, such as `tokens`. A budget sets limits on these amounts.
+         *     step. Each kind of spending has a name, and is called an amount. The amount `cost` is money.
+         *     Steps can report other amounts that they use up, such as `tokens`. A budget sets limits on these
+         *     amounts.
          */
         Spending: {
             /** @description The name of the workflow. Empty if the row covers a whole project. */
@@ -9667,9 +9683,9 @@ export interface components {
             /** @description The project. */
             project: string;
             /**
-             * @description How much more the running steps are expected to spend. Each key is the name of an amount,
-             *     such as `cost`. The value is the estimate for the running steps, minus what those steps have
-             *     already spent.
+             * @description The part of the budget that is set aside for running steps: what they are estimated to
+             *     spend, minus what they have already spent. Each key is the name of an amount, such as
+             *     `cost`.
              */
             reserved: {
                 [key: string]: number;
@@ -9728,8 +9744,8 @@ export interface components {
              */
             from: string;
             /**
-             * @description Values for the workflow's inputs, by name. They override the values that the workflow's
-             *     trigger sets.
+             * @description Values for the workflow's inputs, by name. Inputs are the parameters of a run. These values
+             *     override those that the job file sets under `trigger`.
              */
             inputs?: Record<string, never>;
             /** @description The workflow. */
@@ -9793,9 +9809,9 @@ export interface components {
          */
         StepRow: {
             /**
-             * @description The values that you must supply when you approve this step or send it a signal through the
-             *     API. Each key is the name of a value, and maps to the value's type. This applies only to
-             *     steps that wait for an approval or a signal.
+             * @description For a step that waits for an approval or for a signal (an API request that lets it
+             *     continue): the values that you must send with the approval or signal. Each key is the name
+             *     of a value, and maps to the value's type.
              */
             answers?: {
                 [key: string]: string;
@@ -9818,7 +9834,7 @@ export interface components {
             /** @description A command that the user can enter to let the step continue, if orch suggests one. */
             command?: string | null;
             ended_at?: components["schemas"]["Time"] | null;
-            /** @description The kind of the step. */
+            /** @description What the step does, for example run a container (`task`) or wait for a person (`approve`). */
             kind: components["schemas"]["StepKind"];
             /**
              * @description The reason why the step's last attempt failed. Present only while the step's state is
@@ -9845,9 +9861,8 @@ export interface components {
             /** @description The step's name. */
             step: string;
             /**
-             * @description A shorter form of the field `message`, which explains the current state. `message` may end
-             *     by suggesting a command that continues the run. This field has the same text without that
-             *     suggestion. Absent if `message` suggests no command.
+             * @description If the field `message` ends by suggesting a command that continues the run, this is the same
+             *     text without that suggestion. Otherwise absent.
              */
             summary?: string | null;
         };
@@ -9861,19 +9876,18 @@ export interface components {
          */
         StepRowState: "pending" | "queued" | "running" | "retrying" | "waiting" | "succeeded" | "failed" | "skipped" | "cancelled";
         /**
-         * @description The response to a submission of job files. Several jobs of a project that are submitted together
-         *     form a release. A release has a number, and can be undone as a whole. A submission can also ask
-         *     to remove existing jobs. The release stops those existing jobs after the submitted jobs are up.
-         *     Sometimes the server can't create a release, for example because the jobs together are too
-         *     large. The server then submits the jobs one by one.
+         * @description The response to a submission of job files. Jobs of a project that are submitted together form a
+         *     numbered release, which can be undone as a whole. If the request also names jobs to remove, the
+         *     release stops them once the submitted jobs are up. If the server can't create a release, for
+         *     example because the jobs together are too large, it submits the jobs one by one.
          */
         SubmitReply: {
             /** @description The jobs, one per document of the job file, in order. */
             jobs: components["schemas"]["SubmittedJob"][];
             /**
-             * @description The jobs that an earlier release should have removed, but that are still running. The
-             *     earlier release ended before stopping these jobs. The server checks only the earlier
-             *     releases that have a job in common with the current request. Each entry is `PROJECT/JOB`.
+             * @description The jobs that still run because an earlier release, which was asked to remove them, ended
+             *     before it had stopped them. Each entry is `PROJECT/JOB`. The server checks only releases
+             *     that include one of this request's jobs.
              */
             left_undone?: string[];
             /**
@@ -9901,9 +9915,9 @@ export interface components {
             /** @description The job's name in its project. */
             job: string;
             /**
-             * @description The job's named volumes of which the cluster has no record yet. Such a volume normally
-             *     starts empty. But if the job's node already has an unrecorded volume of the same name, the
-             *     job uses that volume and its data.
+             * @description The job's named volumes that are new to the cluster. Such a volume starts empty, unless the
+             *     job's node already has a volume of that name that orch does not know about. The job then
+             *     uses that volume and its data.
              */
             new_volumes?: string[];
             /** @description The owning project. */
@@ -10080,7 +10094,8 @@ export interface components {
         /**
          * @description The state of a sync, in a response. A sync is one attempt to deploy a commit of a Git
          *     repository. `blocked` means that the commit is applied, but a confirmation is needed to
-         *     remove objects that the repository no longer defines.
+         *     remove objects that the repository no longer defines. `superseded` means that the sync was
+         *     abandoned before its end, for example for a newer sync.
          * @enum {string}
          */
         SyncRowState: "running" | "applied" | "blocked" | "failed" | "superseded";
@@ -10090,10 +10105,9 @@ export interface components {
          */
         SyncSource: {
             /**
-             * @description Whether to apply a commit that would give jobs new, empty volumes; by default, orch refuses
-             *     it. This happens if the commit renames a directory with a Compose file, and the source
-             *     deploys each such directory as its own application (the setting `separate`). The directory's
-             *     name is then part of each volume's name.
+             * @description Whether to apply a commit that gives jobs new, empty volumes in place of their data. By
+             *     default, a source with the setting `separate` refuses such a commit. An example is a commit
+             *     that renames a Compose file's directory, and so changes the volumes' names.
              */
             accept_empty?: boolean;
             /**
@@ -10210,9 +10224,9 @@ export interface components {
             warnings: components["schemas"]["TimeWarning"][];
         };
         /**
-         * @description A warning in the cluster's status. The warning is about a wrong clock, except in one case. It
-         *     can also say that the cluster does not have the expected number of servers. The server flag
-         *     `--expect` sets that number.
+         * @description A warning in the cluster's status. Most of these warnings are about wrong clocks. Others say
+         *     that the number of voting servers differs from the server flag `--expect`, or that custom roles
+         *     lack permissions that a newer version of orch has introduced.
          */
         TimeWarning: {
             /** @description The remedy. */
@@ -10220,9 +10234,9 @@ export interface components {
             /** @description The problem in words. */
             sentence: string;
             /**
-             * @description What the warning is about: `cluster time` (the common clock that the leader keeps), `clocks`
-             *     (the clocks of the servers), `authority` (the cluster's certificate authority) or `servers`
-             *     (the number of servers).
+             * @description What the warning is about: `cluster time` (the common clock that the leader keeps),
+             *     `time jump` (a jump of that clock), `clocks` (the servers' own clocks), `authority` (the
+             *     cluster's certificate authority), `servers` (their number) or `roles` (custom roles).
              */
             subject: string;
         };
@@ -10384,7 +10398,10 @@ export interface components {
             messages: number;
             /** @description The topic's name in its project. */
             name: string;
-            /** @description The behaviour of a full topic: `reject` or `drop-oldest`. */
+            /**
+             * @description What a full topic does: `reject` refuses new messages, and `drop-oldest` removes the oldest
+             *     messages to make space.
+             */
             on_full: string;
             /** @description The owning project. */
             project: string;
@@ -10434,7 +10451,8 @@ export interface components {
              */
             keep: string | null;
             /**
-             * @description The behaviour of a full topic: `reject` or `drop-oldest` [default: reject].
+             * @description What a full topic does: `reject` refuses new messages, and `drop-oldest` removes the oldest
+             *     messages to make space [default: reject].
              * @default null
              */
             on_full: string | null;
@@ -10459,7 +10477,7 @@ export interface components {
         TopicSocketRequest: {
             /**
              * Format: int64
-             * @description An ID that is returned in the reply.
+             * @description An ID that the client chooses. The reply to this request has the same ID.
              * @default 0
              */
             id: number;
@@ -10506,8 +10524,8 @@ export interface components {
              */
             backend?: string | null;
             /**
-             * @description The block of IP addresses from which the node's allocations get their addresses. Null as
-             *     long as the node needs no block.
+             * @description The block of IP addresses from which the node's allocations get their addresses. Null if
+             *     orch has not assigned a block to the node.
              */
             block?: string | null;
             /**
@@ -10534,8 +10552,9 @@ export interface components {
         /** @description A node that did not answer when volumes were listed. Its volumes are missing from the response. */
         UnansweredNode: {
             /**
-             * @description Whether the cluster's records show that the node has volumes that belong in this list. Only
-             *     volumes that jobs use are considered.
+             * @description Whether the cluster's records show that the node has volumes that match the request. The
+             *     records cover only volumes that jobs use or that the cluster tracks, so the node can have
+             *     other volumes even if this is false.
              */
             has_data: boolean;
             /** @description The node. */
@@ -10661,7 +10680,7 @@ export interface components {
              * @description The length of an interval in seconds.
              */
             every: number;
-            /** @description Peak memory in bytes. */
+            /** @description The peak memory usage in each interval, in bytes. */
             memory: (number | null)[];
         };
         /** @description A response with the resource usage of nodes and allocations, as measured by agents. */
@@ -10676,7 +10695,8 @@ export interface components {
             gaps?: string[];
             /**
              * Format: int64
-             * @description Number of further allocations that are not listed.
+             * @description The number of allocations that were left out because the list has reached its maximum
+             *     length.
              */
             more: number;
             /** @description All nodes, by name. */
@@ -10689,9 +10709,9 @@ export interface components {
          */
         UseVolume: {
             /**
-             * @description Whether the jobs may start on the chosen node without some of their other data. Three kinds
-             *     of data can stay behind on another node: anonymous (unnamed) volumes, host directories, and
-             *     volumes that use a volume driver.
+             * @description Whether the jobs may start although the chosen node lacks some of their other data:
+             *     anonymous (unnamed) volumes, host directories, or volumes that use a volume driver. That
+             *     data stays on its node. If false, the request is refused in this case.
              */
             allow_empty?: boolean;
             /** @description Whether to only check the request and return what it would do, without changing anything. */
@@ -10768,8 +10788,8 @@ export interface components {
             /** @description Whether the variable's value is JSON. */
             json?: boolean;
             /**
-             * @description Whether the variable is locked, which prevents overriding. Normally, a project can override
-             *     a variable of the cluster, and a job can override a variable that it inherits.
+             * @description Whether the variable is locked. Projects inherit the cluster's variables, and jobs inherit
+             *     their project's. They can override an inherited value unless it is locked.
              */
             locked?: boolean;
             /** @description The time when the variable was last written. */
@@ -10811,8 +10831,8 @@ export interface components {
              */
             index: number;
             /**
-             * @description A warning that this write will be undone. Present if orch keeps the variable in sync with a
-             *     Git repository.
+             * @description Present if orch keeps the variable in sync with a Git repository: a warning that the next
+             *     sync will undo this write.
              */
             warning?: string | null;
         };
@@ -10837,8 +10857,8 @@ export interface components {
          */
         VolumeChoice: {
             /**
-             * @description The copies that the jobs use from now on: first the copy of the requested volume, then the
-             *     copies of the jobs' other volumes.
+             * @description The copies that the jobs use from now on: first the copy of the volume that the request
+             *     names, then the copies of the jobs' other volumes.
              */
             chosen: components["schemas"]["ComparedCopy"][];
             /** @description The jobs that start or restart on the chosen copies now. */
@@ -10893,8 +10913,8 @@ export interface components {
              */
             compared: number;
             /**
-             * @description Whether the move has ended. False as long as the move waits for the moved jobs to become
-             *     ready.
+             * @description Whether the move has ended. Still false after the jobs have switched to the new node, while
+             *     the move waits for them to become ready.
              */
             ended: boolean;
             /**
@@ -10998,10 +11018,9 @@ export interface components {
             batches: number[];
             /**
              * @description Whether the plan covers every missing volume. True does not mean that the recovery has
-             *     ended. The value is false in three cases. First, the plan can't recover one of the volumes.
-             *     Second, a backup repository can't be read, so there may be missing volumes that the cluster
-             *     does not know about. Third, the plan refers to a background operation whose record is not
-             *     available.
+             *     ended. False if a volume can't be recovered, or if one of the plan's operations could not be
+             *     listed in `operations`. Also false if a backup repository can't be read, since it may hold
+             *     missing volumes that the cluster does not know about.
              */
             complete: boolean;
             /**
@@ -11024,8 +11043,8 @@ export interface components {
             /** @description The nodes on which the volume's data was lost. The jobs no longer wait for that data. */
             nodes: string[];
             /**
-             * @description A warning that the jobs may not start with an empty volume. Present if a node still has a
-             *     volume of this name, whose files the jobs may get. The warning names that node.
+             * @description Present if a node still has a volume of this name. The warning names that node, and says
+             *     that the jobs may start with that volume's files instead of an empty volume.
              */
             warning?: string | null;
         };
@@ -11051,8 +11070,8 @@ export interface components {
          */
         VolumeRow: {
             /**
-             * @description Whether the volume is in use: either a container mounts the volume, or a job currently needs
-             *     the volume. Stopped jobs do not count.
+             * @description Whether the volume is in use: a container mounts it, or a replica needs it, for example
+             *     while waiting for a restart. Stopped jobs do not count.
              */
             in_use: boolean;
             /** @description The volume's name in the container engine, such as Docker. */
@@ -11096,8 +11115,9 @@ export interface components {
         /**
          * @description A kind of background work on volumes. `restore`: restoring from a backup. `upload`:
          *     restoring from an uploaded file. `removal`: deleting a volume. `recovery`: recovering
-         *     missing data. The API lists these four together as volume operations. `move`: moving volumes
-         *     to another node. `backup`: a run of a backup. The API lists moves and backups separately.
+         *     missing data. These four are called volume operations, and are listed at
+         *     `/v1/volume-operations`. `move`: moving volumes to another node. `backup`: a run of a
+         *     backup. Moves and backups each have their own list.
          * @enum {string}
          */
         VolumeWorkKind: "move" | "backup" | "restore" | "upload" | "removal" | "recovery";
@@ -11130,8 +11150,8 @@ export interface components {
              */
             bindings?: string[];
             /**
-             * @description The project that the caller's commands should use when they name no project. Present only if
-             *     the caller has no access to the project named `default`, which commands normally use.
+             * @description The project for a client to use when the user names none. Present only if the caller has no
+             *     access to the usual project, `default`, and has roles in exactly one other project.
              */
             default_project?: string | null;
             expires_at?: components["schemas"]["Time"] | null;
@@ -11141,8 +11161,8 @@ export interface components {
              */
             groups?: string[];
             /**
-             * @description The projects that list the caller as a member. Each key is a project, and its value is the
-             *     caller's role in that project.
+             * @description The projects in which the caller has a role, as a member or through a role binding. Each key
+             *     is a project. The value is the caller's role there, or several roles separated by commas.
              */
             member_of?: {
                 [key: string]: string;
@@ -11152,11 +11172,14 @@ export interface components {
              *     request had no token. For a logged-in user, it is for example `user:sso/ann`.
              */
             name: string;
-            /** @description All permissions of the caller, for example `read:job`. */
+            /**
+             * @description The permissions that the caller has in the whole cluster, for example `read:job`. If the
+             *     caller's token is limited to one project, these are its permissions in that project.
+             */
             permissions: string[];
             /**
-             * @description All permissions of the caller in each project that lists the caller as a member. The key is
-             *     the project's name.
+             * @description All permissions of the caller in each project where it has a role, as a member or through a
+             *     role binding. The key is the project's name.
              */
             permissions_in?: {
                 [key: string]: string[];
@@ -11257,8 +11280,9 @@ export interface components {
             waiting: number;
         };
         /**
-         * @description Properties of the data that was copied from ZooKeeper, in a response. The ZooKeeper settings of
-         *     orch's servers must support these properties.
+         * @description Properties of the data that was copied from ZooKeeper, in a response. Use them to check that the
+         *     ZooKeeper settings of orch's servers suit this data, for example that the servers allow its
+         *     session timeouts.
          */
         ZkContents: {
             /**
@@ -11279,7 +11303,10 @@ export interface components {
              *     must accept requests of at least this size.
              */
             largest_request: number;
-            /** @description Whether the copied znode `/zookeeper/config` lists addresses to which clients connect. */
+            /**
+             * @description Whether the copied znode `/zookeeper/config` lists client addresses for the old ZooKeeper
+             *     servers. Clients can read this znode to learn which servers to connect to.
+             */
             lists_client_addresses: boolean;
             /**
              * Format: int32
@@ -11319,7 +11346,8 @@ export interface components {
         ZkImportRow: {
             /**
              * Format: int64
-             * @description The number of cancelled cutover attempts.
+             * @description A counter that increases whenever a cutover is cancelled or the import starts over. Pass it
+             *     in the step `cut_over`, so that a cancelled request can't take effect later.
              */
             attempt: number;
             /**
@@ -11329,12 +11357,12 @@ export interface components {
             bytes: number;
             clients?: components["schemas"]["ZkClients"] | null;
             /**
-             * @description The zxid at which a verification of the copy was requested; null once the verification is
-             *     done. The verification copies the source a second time, and compares the two copies.
+             * @description The copy's zxid when a verification was requested; null once the verification is done. The
+             *     verification copies the source a second time, and compares the two copies.
              */
             compare_since?: string | null;
             /**
-             * @description The zxid at which the copy last passed a verification. The verification copies the source a
+             * @description The copy's zxid when it last passed a verification. The verification copies the source a
              *     second time, and compares the two copies.
              */
             compared_at?: string | null;
@@ -11344,15 +11372,15 @@ export interface components {
             /** @description The digest of the copy. */
             digest: string;
             /**
-             * @description The digest that a ZooKeeper server would compute for the copy if that server's character set
-             *     were ASCII. The same tree can have a different digest in each character set. If the source's
-             *     servers use ASCII, compare their digest with this value.
+             * @description The copy's digest as computed with the character set ASCII. A ZooKeeper server's digest
+             *     depends on its default character set, so compare with this value if the source's servers use
+             *     ASCII.
              */
             digest_ascii: string;
             /**
-             * @description The digest that a ZooKeeper server would compute for the copy if that server's character set
-             *     were ISO 8859-1. The same tree can have a different digest in each character set. If the
-             *     source's servers use ISO 8859-1, compare their digest with this value.
+             * @description The copy's digest as computed with the character set ISO 8859-1. A ZooKeeper server's digest
+             *     depends on its default character set, so compare with this value if the source's servers use
+             *     ISO 8859-1.
              */
             digest_latin1?: string;
             /**
@@ -11381,8 +11409,9 @@ export interface components {
             heard_ms_ago?: number | null;
             /**
              * @description Whether orch still refuses connections from ZooKeeper clients, although the import has
-             *     ended. orch refuses clients while a live migration is copying. If the migration is aborted,
-             *     orch keeps refusing them, because they would not find their data or their sessions in orch.
+             *     ended. orch refuses clients while a live migration is copying. If the migration is aborted
+             *     or rolled back, orch refuses them afterwards too, because they would not find their data or
+             *     their sessions in orch.
              */
             keeps_closed: boolean;
             /**
@@ -11402,7 +11431,7 @@ export interface components {
             merged?: components["schemas"]["ZkMerged"] | null;
             /**
              * Format: int64
-             * @description The number of transactions after which the checksums of the copy and of the source differed.
+             * @description The number of transactions after which the digests of the copy and of the source differed.
              */
             mismatches: number;
             /** @description The import's name. */
@@ -11438,9 +11467,9 @@ export interface components {
              *     source have the same digest after applying that transaction.
              */
             proven: number;
-            /** @description The reason why the import was stopped or aborted. */
+            /** @description The reason why the import was stopped or aborted, or has started over. */
             reason: string;
-            /** @description A stable, machine-readable code for why the import was stopped or aborted, if there is one. */
+            /** @description A stable, machine-readable code for the text in `reason`, if there is one. */
             reason_code?: string | null;
             /**
              * Format: int64
@@ -11470,7 +11499,8 @@ export interface components {
              */
             unknown_acls?: number;
             /**
-             * @description The zxid of the first transaction after which the copy could not be verified against the
+             * @description The zxid since which the copy is unverified, because its digest differed from the source's.
+             *     Null again once the digests match, or the copy is found equal to a second copy of the
              *     source.
              */
             unverified_since?: string | null;
@@ -11579,11 +11609,11 @@ export interface components {
          */
         ZkSession: {
             /**
-             * @description The paths of the session's first ten ephemeral znodes. Long paths are shortened. A session
-             *     in the state `revoked` is an exception. Such a session was ended when a snapshot of the
-             *     cluster's state was restored, but the client may still believe that it holds its locks. For
-             *     a revoked session, the list has the parent paths of the ephemeral znodes. Other clients
-             *     can't create ephemeral znodes under these parents yet.
+             * @description The paths of the session's first ten ephemeral znodes. Long paths are shortened. For a
+             *     `revoked` session (one that was ended by restoring a snapshot of the cluster's state), the
+             *     list has the parents of those znodes instead. Its client may still believe that it holds its
+             *     locks, so other clients can't create ephemeral znodes under these parents until that client
+             *     reconnects or the session times out.
              */
             ephemeral_paths: string[];
             /**
@@ -11631,7 +11661,7 @@ export interface components {
              */
             digest_algorithm: string;
             /**
-             * @description Whether hard limits of quotas are enforced.
+             * @description Whether the hard limits of ZooKeeper's quotas on znodes are enforced.
              * @default false
              */
             enforce_quota: boolean;
@@ -11769,7 +11799,7 @@ export interface components {
             cversion: number;
             /** @description The zxid of the znode's creation. */
             czxid: string;
-            /** @description The kind of the znode. */
+            /** @description The kind of the znode, such as `persistent` or `ephemeral`. */
             kind: components["schemas"]["ZnodeKind"];
             /** @description The time when the znode's data last changed. */
             modified_at: components["schemas"]["Time"];
@@ -11857,13 +11887,15 @@ export interface components {
             at: string;
             /**
              * Format: int64
-             * @description The value of the import's field `attempt` that the caller last read. That field counts
-             *     cancelled cutovers. The step applies only if no cutover has been cancelled since.
+             * @description The value of the import's field `attempt` that the caller last read. That counter
+             *     increases whenever a cutover is cancelled or the import starts over. The request is
+             *     refused if the counter has changed since.
              */
             attempt?: number | null;
             /**
              * Format: int64
-             * @description Extra time for sessions to reconnect, in milliseconds [default: 60000].
+             * @description The time that clients get to reconnect to orch in addition to their session timeout, in
+             *     milliseconds [default: 60000].
              */
             grace_ms?: number | null;
             /** @enum {string} */
@@ -11880,8 +11912,8 @@ export interface components {
             step: "ports_open";
         } | {
             /**
-             * @description Whether the settings were read from the source's servers; otherwise they are from its
-             *     `zoo.cfg`.
+             * @description Where the ZooKeeper configuration in `settings` comes from. True: the old ZooKeeper
+             *     servers have reported it. False: it was read from their file `zoo.cfg`.
              */
             observed?: boolean;
             /** @description The values of the settings, by key. */
@@ -11892,9 +11924,9 @@ export interface components {
             step: "source_settings";
         } | {
             /**
-             * @description The target path of the merge, in the tree that orch serves to clients. The copied znodes
-             *     are added at this path, and missing parent znodes are created. If only a subtree of the
-             *     copy is merged into `/`, the existing root znode keeps its data and ACL.
+             * @description The path that the top znode of the merged subtree gets in the tree that orch serves.
+             *     Missing parent znodes are created. If this path is `/`, the existing root znode keeps
+             *     its data and ACL, unless the whole copy is merged.
              */
             at: string;
             /**
@@ -11910,7 +11942,7 @@ export interface components {
              *     the counter has changed since.
              */
             generation?: number | null;
-            /** @description The path of the subtree of the copy that is merged. */
+            /** @description The path, in the copy, of the subtree to merge; `/` merges the whole copy. */
             only: string;
             /** @enum {string} */
             step: "merge";
@@ -11964,8 +11996,8 @@ export interface components {
             ephemerals: number;
             /**
              * Format: int64
-             * @description The number of znodes that can be deleted automatically because they have one of ZooKeeper's
-             *     types container or TTL.
+             * @description The number of container znodes and TTL znodes. Znodes of these two ZooKeeper types can be
+             *     deleted automatically.
              */
             mortals: number;
             /**
@@ -12031,7 +12063,7 @@ export interface components {
              * @description How many levels the znode is below the znode that the request names.
              */
             depth: number;
-            /** @description The kind of the znode. */
+            /** @description The kind of the znode, such as `persistent` or `ephemeral`. */
             kind: components["schemas"]["ZnodeKind"];
             /**
              * Format: int64
