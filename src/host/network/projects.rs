@@ -2,10 +2,10 @@
 //! to what belongs to another.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::Arc;
 
-use crate::env::egress::AddressFilter;
+use crate::env::egress::{AddressFilter, EgressError};
 use crate::model::name::JobId;
 use crate::net::own_addresses;
 use crate::rpc::v1;
@@ -55,14 +55,10 @@ impl ServiceCatalog {
         })
     }
 
-    /// Whether an address may lead to a published port, which is open at all addresses of its node.
-    fn leads_to(&self, to: SocketAddr, port: &v1::ProtectedPort) -> bool {
-        if port.number != u32::from(to.port()) {
-            return false;
-        }
-        let ip = to.ip().to_canonical();
-        let node = self.addresses(&port.host);
-        if node.contains(&ip) || self.is_unresolved(&port.host) {
+    /// Whether an address leads to a node, whose published ports are open at all its addresses.
+    fn leads_to(&self, ip: IpAddr, host: &str) -> bool {
+        let node = self.addresses(host);
+        if node.contains(&ip) {
             return true;
         }
         let own = own_addresses();
@@ -84,28 +80,38 @@ impl Services {
         let caller = format!("{project}/{job}");
         AddressFilter::new(move |to| {
             let known = services.read();
-            let mut all = known.all_services();
-            all.all(|(project, job, service)| {
-                let Some(protected) = &service.protected else { return true };
+            let ip = to.ip().to_canonical();
+            let mut outcome = Ok(());
+            for (project, job, service) in known.all_services() {
+                let Some(protected) = &service.protected else { continue };
                 let is_shared =
                     |id: &JobId| id.project.as_str() == project && id.name.as_str() == job;
                 if project == own_project || shared.as_ref().is_some_and(is_shared) {
-                    return true;
+                    continue;
                 }
-                match to.ip().to_canonical() {
-                    IpAddr::V4(ip) if protected.members.contains(&u32::from(ip)) => {
-                        known.admits(project, &protected.networks, &caller)
+                if matches!(ip, IpAddr::V4(ip) if protected.members.contains(&u32::from(ip))) {
+                    if known.admits(project, &protected.networks, &caller) {
+                        continue;
                     }
-                    _ => !protected.ports.iter().any(|port| known.leads_to(to, port)),
+                    return Err(EgressError::OtherProject);
                 }
-            })
+                for port in protected.ports.iter().filter(|it| it.number == u32::from(to.port())) {
+                    if known.leads_to(ip, &port.host) {
+                        return Err(EgressError::OtherProject);
+                    }
+                    if known.is_unresolved(&port.host) {
+                        outcome = Err(EgressError::UnresolvedNode(port.host.clone()));
+                    }
+                }
+            }
+            outcome
         })
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::net::Ipv4Addr;
+    use std::net::{Ipv4Addr, SocketAddr};
 
     use super::*;
 
@@ -139,10 +145,12 @@ mod tests {
             ("203.0.113.2:8000", true, true),
         ] {
             let to: SocketAddr = address.parse().unwrap();
-            assert_eq!(services.filter_for("blog", "web", None).allows(to), is_open, "{to}");
-            assert_eq!(services.filter_for("blog", "copy", None).allows(to), is_admitted, "{to}");
-            assert!(services.filter_for("bank", "web", None).allows(to));
-            assert!(services.filter_for("blog", "web", "bank/db".parse().ok()).allows(to));
+            let allows =
+                |project, job, shared| services.filter_for(project, job, shared).check(to).is_ok();
+            assert_eq!(allows("blog", "web", None), is_open, "{to}");
+            assert_eq!(allows("blog", "copy", None), is_admitted, "{to}");
+            assert!(allows("bank", "web", None));
+            assert!(allows("blog", "web", "bank/db".parse().ok()));
         }
     }
 
@@ -154,18 +162,19 @@ mod tests {
         let services = Services::default();
         services.apply(v1::Services { services: vec![db], ..Default::default() });
         let filter = services.filter_for("blog", "web", None);
-        let allows = |to: &str| filter.allows(to.parse().unwrap());
-        assert!(!allows("203.0.113.7:8000"));
-        assert!(allows("203.0.113.7:8001"));
+        let check = |to: &str| filter.check(to.parse().unwrap());
+        let unresolved = Err(EgressError::UnresolvedNode("n1".into()));
+        assert_eq!(check("203.0.113.7:8000"), unresolved);
+        assert_eq!(check("203.0.113.7:8001"), Ok(()));
 
         // What a failed lookup leaves.
         services.set_addresses([("n1".into(), Vec::new())].into());
-        assert!(!allows("203.0.113.7:8000"));
-        assert!(allows("203.0.113.7:8001"));
+        assert_eq!(check("203.0.113.7:8000"), unresolved);
+        assert_eq!(check("203.0.113.7:8001"), Ok(()));
 
         services.set_addresses([("n1".into(), vec![Ipv4Addr::new(203, 0, 113, 7).into()])].into());
-        assert!(!allows("203.0.113.7:8000"));
-        assert!(allows("203.0.113.2:8000"));
+        assert_eq!(check("203.0.113.7:8000"), Err(EgressError::OtherProject));
+        assert_eq!(check("203.0.113.2:8000"), Ok(()));
     }
 
     #[test]

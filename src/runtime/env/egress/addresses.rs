@@ -1,6 +1,6 @@
 //! The addresses that jobs must not make a server or an agent call.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
@@ -57,14 +57,16 @@ impl Resolve for EgressResolver {
         let filter = self.1.clone();
         Box::pin(async move {
             let found = tokio::net::lookup_host((name.as_str(), 0)).await?;
-            let mut allowed: Vec<SocketAddr> =
-                found.filter(|address| loopback.may_reach(address.ip())).collect();
-            if allowed.is_empty() {
-                return Err(EgressError::LeadsToForbidden.into());
+            let mut allowed = Vec::new();
+            let mut refusal = EgressError::LeadsToForbidden;
+            for address in found.filter(|address| loopback.may_reach(address.ip())) {
+                match filter.as_ref().map_or(Ok(()), |it| it.check_resolved(address.ip())) {
+                    Ok(()) => allowed.push(address),
+                    Err(error) => refusal = error,
+                }
             }
-            allowed.retain(|at| filter.as_ref().is_none_or(|it| it.allows_resolved(at.ip())));
             if allowed.is_empty() {
-                return Err(EgressError::OtherProject.into());
+                return Err(refusal.into());
             }
             Ok(Box::new(allowed.into_iter()) as Addrs)
         })
