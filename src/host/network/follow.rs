@@ -1,7 +1,6 @@
 //! Keeps the local copy of all services up to date: streams from one server, and from another when
 //! that stream ends.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -12,6 +11,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::error::ServerLinkError;
+use super::lookup::{look_up_all, look_up_and_apply, look_up_new};
 use super::services::Services;
 use crate::clock::SharedClock;
 use crate::limits::{RPC_MESSAGE_BYTES_MAX, SERVICES_BYTES};
@@ -56,6 +56,8 @@ pub fn follow(
         let mut backoff = Backoff::new(RETRY_DELAY_MIN, RETRY_DELAY_MAX);
         let mut save_at: Option<Instant> = None;
         let mut is_first_stream = true;
+        // A copy that an earlier release has saved has no addresses.
+        look_up_new(&services, services.named_hosts()).await;
         loop {
             let mut servers = source.servers.borrow().clone();
             let known = services.read().servers.clone();
@@ -82,7 +84,7 @@ pub fn follow(
                 backoff.reset_after(began.elapsed());
                 // The saved addresses of host names may be old, and no stream may begin for long.
                 if std::mem::take(&mut is_first_stream) || has_new_hosts(&services) {
-                    stop.run_until_cancelled(look_up(&services)).await;
+                    stop.run_until_cancelled(look_up_all(&services)).await;
                 }
             }
             tokio::select! {
@@ -127,7 +129,7 @@ async fn follow_server(
                     let changed =
                         !message.services.is_empty() || !message.hosts.is_empty() || message.all;
                     let is_last = !message.more;
-                    services.apply(message);
+                    look_up_and_apply(services, message).await;
                     if is_last {
                         services.set_lost_servers(false);
                     }
@@ -149,7 +151,7 @@ async fn follow_server(
                 save(source, services).await;
             }
             () = tokio::time::sleep_until(look_up_at) => {
-                look_up(services).await;
+                look_up_all(services).await;
                 look_up_at = Instant::now() + HOST_CACHE_TTL;
             }
         }
@@ -168,35 +170,33 @@ fn has_new_hosts(services: &Services) -> bool {
     named.iter().any(|host| known.needs_lookup(host))
 }
 
-/// Resolves the hosts that are known by name: agents of earlier releases report no address.
-async fn look_up(services: &Services) {
-    let mut hosts = BTreeMap::new();
-    for host in services.named_hosts() {
-        let found = tokio::net::lookup_host((host.clone(), 0));
-        let found = match tokio::time::timeout(CONNECT_TIMEOUT, found).await {
-            Ok(Ok(found)) => found.map(|address| address.ip()).collect(),
-            Ok(Err(_)) | Err(_) => services.read().addresses(&host),
-        };
-        hosts.insert(host, found);
-    }
-    services.set_addresses(hosts);
-    let named = services.named_hosts();
-    let known = services.read();
-    let unresolved: Vec<_> = named.iter().filter(|host| known.is_unresolved(host)).collect();
-    if let Some(first) = unresolved.first() {
-        tracing::warn!(
-            count = unresolved.len(),
-            %first,
-            "can't resolve the host names of some nodes or servers; add them to DNS or /etc/hosts"
-        );
-    }
-}
-
 async fn save(source: &ServiceSource, services: &Services) {
     let services = services.clone();
     let file = source.file.clone();
     let saved = tokio::task::spawn_blocking(move || services.save(&file)).await;
     if let Ok(Err(error)) = saved {
         tracing::warn!(%error, "can't save the copy of all services; a restart may begin without one");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::env::Env;
+    use crate::rpc::v1;
+
+    #[tokio::test]
+    async fn names_of_a_saved_copy_are_looked_up_without_a_server() {
+        let env = Env::machine();
+        let dir = tempfile::tempdir().unwrap();
+        let services = Services::default();
+        services.apply(v1::Services { leader: "localhost".into(), ..Default::default() });
+        let changes = services.subscribe();
+        let (_sender, servers) = watch::channel(Vec::new());
+        let file = dir.path().join("services");
+        let source = ServiceSource { net: env.members, clock: env.clock, servers, file };
+        tokio::spawn(follow(source, services.clone(), CancellationToken::new()));
+        tokio::time::timeout(Duration::from_secs(60), changes.next()).await.expect("no lookup");
+        assert!(!services.read().addresses("localhost").is_empty());
     }
 }

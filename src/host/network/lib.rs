@@ -14,6 +14,7 @@ pub mod access_log;
 pub mod dns;
 mod error;
 mod follow;
+mod lookup;
 mod projects;
 pub mod proxy;
 mod services;

@@ -435,6 +435,14 @@ impl Services {
         }
     }
 
+    /// Adds to the addresses of other hosts.
+    pub(crate) fn add_addresses(&self, hosts: BTreeMap<String, Vec<IpAddr>>) {
+        if !hosts.is_empty() {
+            self.known.write().hosts.extend(hosts);
+            self.notify(ChangedServices { all: true, ..ChangedServices::default() });
+        }
+    }
+
     /// Loads the copy that an earlier process saved; an unreadable one is ignored.
     pub fn load(&self, path: &Path) {
         let size = std::fs::metadata(path).map_or(0, |of| of.len());

@@ -149,6 +149,13 @@ impl RecordWriter<'_> {
                 return ResponseCode::NXDomain;
             }
             Resolution::Empty => {}
+            // An empty answer would say that the service has no address.
+            Resolution::Hosts(hosts) if self.awaits_lookup(&hosts) => {
+                return ResponseCode::ServFail;
+            }
+            Resolution::Leader if self.known.needs_lookup(&self.known.leader) => {
+                return ResponseCode::ServFail;
+            }
             Resolution::Leader => self.hosts(vec![self.known.leader.clone()]),
             Resolution::Hosts(mut hosts) => {
                 shuffle(&mut hosts, random);
@@ -175,6 +182,12 @@ impl RecordWriter<'_> {
             self.add_negative_ttl();
         }
         ResponseCode::NoError
+    }
+
+    /// Whether no host has an address yet, but a lookup may still find one.
+    fn awaits_lookup(&self, hosts: &[String]) -> bool {
+        hosts.iter().all(|host| self.known.is_unresolved(host))
+            && hosts.iter().any(|host| self.known.needs_lookup(host))
     }
 
     fn hosts(&mut self, hosts: Vec<String>) {

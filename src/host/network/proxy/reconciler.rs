@@ -13,6 +13,7 @@ use super::listeners::{ListenerKind, ProxyListener};
 use super::replica::Replica;
 use super::table::RoutingTable;
 use super::{Shared, socket_store, workers};
+use crate::lookup::look_up_new;
 use crate::model::expose::{ExposeSpec, Mode};
 use crate::services::{ChangedServices, Service, ServiceCatalog};
 
@@ -33,6 +34,8 @@ pub(super) async fn run(shared: Arc<Shared>) {
             return;
         }
     }
+    // Without its nodes' addresses, a service would answer 503.
+    look_up_new(&shared.services, shared.services.named_hosts()).await;
     // The first clients of a new proxy shall not see certificates that they don't trust.
     let _ = timeout(FIRST_CERTIFICATES_TIMEOUT, shared.certificates.wait_until_loaded()).await;
     loop {

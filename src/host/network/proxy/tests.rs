@@ -71,6 +71,16 @@ impl Fixture {
 
     /// All replicas have the same address.
     async fn with_replicas(count: u64, expose: &str, configure: impl FnOnce(&mut Config)) -> Self {
+        Self::on_node(|ip| ip.to_string(), count, expose, configure).await
+    }
+
+    /// `node` gives the host under which the proxy knows the replicas' address.
+    async fn on_node(
+        node: fn(IpAddr) -> String,
+        count: u64,
+        expose: &str,
+        configure: impl FnOnce(&mut Config),
+    ) -> Self {
         let ip = reserve_address();
         let replica = TcpListener::bind((ip, 0)).await.unwrap();
         let directory = tempfile::tempdir().unwrap();
@@ -81,7 +91,8 @@ impl Fixture {
             [HTTP_PORT, HTTPS_PORT],
         );
         configure(&mut config);
-        let proxy = start_orch(replica.local_addr().unwrap(), count, expose, config);
+        let port = replica.local_addr().unwrap().port();
+        let proxy = start_orch(&node(ip), port, count, expose, config);
         Self { address: (ip, HTTP_PORT).into(), replica, directory, proxy, _haproxy: None }
     }
 
@@ -146,15 +157,15 @@ impl Fixture {
     }
 }
 
-/// Starts a proxy for a job whose ports `web`, `other` and `udp` all lead to `replica`.
-fn start_orch(replica: SocketAddr, count: u64, expose: &str, config: Config) -> Proxy {
+/// Starts a proxy for a job whose ports `web`, `other` and `udp` all lead to one port of `node`.
+fn start_orch(node: &str, number: u16, count: u64, expose: &str, config: Config) -> Proxy {
     let file = format!(
         "job: shop\nreplicas: 1\nimage: a\nports: {{ web: 1, other: 2, udp: 3/udp }}\nexpose: {{ {expose} }}"
     );
     let job = orch_jobfile::read(&file, orch_jobfile::Format::Yaml).unwrap().remove(0);
     let [exposed, restricted] = rpc::pack_exposed(&job.expose);
     let ports: Vec<_> = (0..3)
-        .map(|port| v1::ReplicaPort { port, number: replica.port().into(), host: String::new() })
+        .map(|port| v1::ReplicaPort { port, number: number.into(), host: String::new() })
         .collect();
     let service = v1::Service {
         project: "default".into(),
@@ -165,7 +176,7 @@ fn start_orch(replica: SocketAddr, count: u64, expose: &str, config: Config) -> 
         replicas: (0..count)
             .map(|alloc| v1::ServiceReplica {
                 alloc,
-                host: replica.ip().to_string(),
+                host: node.to_owned(),
                 ports: ports.clone(),
                 ..Default::default()
             })

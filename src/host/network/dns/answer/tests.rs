@@ -113,6 +113,25 @@ fn services_replicas_and_ports_have_names() {
 }
 
 #[test]
+fn a_node_that_awaits_its_lookup_is_not_said_to_have_no_address() {
+    let services = Services::default();
+    let replicas = vec![v1::ServiceReplica { host: "n1".into(), ..Default::default() }];
+    let db = v1::Service { project: "p".into(), job: "db".into(), replicas, ..Default::default() };
+    services.apply(v1::Services { services: vec![db], leader: "n1".into(), ..Default::default() });
+    let expect = |code, records| {
+        for name in ["db.p.orch", "leader.mesos"] {
+            let reply = ask(&services, ASKED, &question(name, RecordType::A)).unwrap();
+            assert_eq!((reply.metadata.response_code, reply.answers.len()), (code, records));
+        }
+    };
+    expect(ResponseCode::ServFail, 0);
+    services.set_addresses([("n1".into(), Vec::new())].into());
+    expect(ResponseCode::NoError, 0);
+    services.set_addresses([("n1".into(), vec![[10, 0, 0, 7].into()])].into());
+    expect(ResponseCode::NoError, 1);
+}
+
+#[test]
 fn a_members_short_name_never_gives_the_node_of_another_member() {
     let services = services(1);
     let db = v1::Service {

@@ -126,3 +126,22 @@ async fn the_port_of_an_http2_connection_for_one_request_is_used_again() {
     }
     panic!("each connection had a port of its own");
 }
+
+#[tokio::test]
+async fn the_first_request_reaches_a_node_whose_name_has_no_saved_address() {
+    // As one number, the address is a name to orch, which the system resolves without DNS.
+    let name = |ip: IpAddr| match ip {
+        IpAddr::V4(ip) => u32::from(ip).to_string(),
+        IpAddr::V6(_) => unreachable!(),
+    };
+    let fixture = Fixture::on_node(name, 1, "web: { host: shop.test }", |_| ()).await;
+    let mut client = fixture.client(GET).await;
+    let replica = async {
+        fixture.respond(OK).await;
+        std::future::pending().await
+    };
+    tokio::select! {
+        status = client.status() => assert_eq!(status, 200),
+        () = replica => {}
+    }
+}
