@@ -100,6 +100,27 @@ fn the_job_of_a_framework_can_only_be_stopped() {
     assert!(state.active_framework(&id("my-batch-2")).is_some());
 }
 
+/// `f` stands for an ID that Mesos or another cluster has made.
+#[test]
+fn a_purged_framework_with_a_foreign_id_returns_as_a_new_one_without_its_tasks() {
+    let (mut state, epoch) = cluster();
+    let job = id("my-batch");
+    apply(&mut state, Command::StopJob { job: job.clone(), purge: true }).unwrap();
+    assert!(apply(&mut state, subscribe(Some("f"))).is_err(), "its task is still stopping");
+    let expire = Command::CollectGarbage {
+        allocs: vec![AllocId(1)],
+        jobs: vec![job.clone()],
+        replies_before: Timestamp(0),
+    };
+    run(&mut state, [report("n1", 1, AllocStatus::Complete), expire]);
+    assert_eq!(state.frameworks().find("f"), None);
+
+    apply(&mut state, subscribe(Some("f"))).unwrap();
+    assert_eq!(state.frameworks().open_tasks(&job), 0);
+    assert_eq!(state.allocs().count(), 0);
+    assert!(apply(&mut state, launch(epoch, "t")).is_err());
+}
+
 #[test]
 fn a_restore_runs_no_task_again_and_ends_subscriptions() {
     let (mut state, epoch) = cluster();
