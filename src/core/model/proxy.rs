@@ -124,6 +124,9 @@ pub struct ProxyStatus {
     /// The jobs with a port of which the proxy has ejected all replicas.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failing: Vec<JobId>,
+    /// The jobs with a replica whose node's host name the proxy can't resolve, each with that name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unresolved: Vec<(JobId, String)>,
 }
 
 impl ProxyStatus {

@@ -225,6 +225,7 @@ impl StatusReporter {
             position: Some(self.cluster.services.position()),
             host_id: host_id(),
             failing: self.proxy.failing_jobs(),
+            unresolved: self.proxy.unresolved_jobs(),
         }
     }
 

@@ -39,3 +39,23 @@ fn a_proxy_without_access_or_contact_is_named() {
         if status.contains("proxy p1") { Err(status) } else { Ok(()) }
     });
 }
+
+#[test]
+fn a_proxy_that_can_not_resolve_a_node_is_named() {
+    let mut cluster = Cluster::empty();
+    cluster.server("s1", &[]);
+    // The system refuses a name with an empty label without asking DNS.
+    cluster.agent(
+        "n1",
+        &["--runtime", "process", "--address", "n1..invalid", "--attr", "ip=n1..invalid"],
+    );
+    cluster.proxy("p1", &[]);
+
+    let unresolved = ["proxy p1 can't resolve the host name n1..invalid", "/etc/hosts"];
+    let file = cluster.job_file(&format!(
+        "job: web\nreplicas: 1\ncommand: [sleep, '300']\nports: {{ http: auto }}\n{EXPOSE}\n"
+    ));
+    cluster.orch(&["run", &file]).ok().says(&unresolved);
+    cluster.orch(&["status", "web"]).says(&unresolved);
+    cluster.orch(&["proxy", "status"]).ok().says(&unresolved);
+}

@@ -160,7 +160,9 @@ impl Cluster {
         for (flag, value) in
             [("--address", address.to_string()), ("--bind-address", address.to_string())]
         {
-            arguments.extend([flag.to_owned(), value]);
+            if !more.contains(&flag) {
+                arguments.extend([flag.to_owned(), value]);
+            }
         }
         // Room for tests that start many small things on a small machine.
         if !more.contains(&"--cpu") {

@@ -11,7 +11,10 @@ use super::counters::BOUNDS_MS;
 use super::listeners::ListenerKind;
 use crate::model::name::JobId;
 use crate::model::proxy::PortReport;
+use crate::services::Service;
 
+/// How many jobs [`Proxy::unresolved_jobs`] names, so that a report stays within its size.
+const UNRESOLVED_REPORTED: usize = 5000;
 /// How many replicas of a port [`Proxy::unshared`] names.
 const UNSHARED_REPORTED: usize = 10;
 
@@ -83,6 +86,22 @@ impl Proxy {
             Some(JobId { project: of.project.parse().ok()?, name: of.job.parse().ok()? })
         };
         failing.filter_map(id).collect()
+    }
+
+    /// The jobs with a replica whose node has no known address, each with the first such host name.
+    pub fn unresolved_jobs(&self) -> Vec<(JobId, String)> {
+        // Not from the routing table, which may be behind the position that the proxy reports.
+        let known = self.0.services.read();
+        let unresolved = |(project, job, service): (&str, &str, &Arc<Service>)| {
+            service.exposed.values().find(|how| how.is_served_by(&self.0.config.groups))?;
+            let replica = service.replicas.iter().find(|replica| {
+                let uses_node = replica.ports.iter().any(|(_, _, own_host)| own_host.is_none());
+                uses_node && known.is_unresolved(&replica.host)
+            })?;
+            let id = JobId { project: project.parse().ok()?, name: job.parse().ok()? };
+            Some((id, replica.host.clone()))
+        };
+        known.all_services().filter_map(unresolved).take(UNRESOLVED_REPORTED).collect()
     }
 
     /// Its ports.

@@ -43,6 +43,8 @@ enum ReachProblem {
     Silent,
     /// The proxy has ejected all replicas.
     Failing,
+    /// The proxy has no address for the node of a replica.
+    Unresolved { host: String },
 }
 
 impl ReachProblem {
@@ -70,6 +72,10 @@ impl ReachProblem {
             Self::Failing => format!(
                 "proxy {proxy} got no response from any replica of {jobs} at its last attempts; \
                  see its log, and check the firewalls between its host and the nodes"
+            ),
+            Self::Unresolved { host } => format!(
+                "proxy {proxy} can't resolve the host name {host}, and sends no requests to the \
+                 replicas of {jobs} on that node; add the name to DNS or to the proxy's /etc/hosts"
             ),
         }
     }
@@ -206,7 +212,11 @@ impl<'s> ProxyReach<'s> {
                 }
                 Confirmation::Received | Confirmation::Awaited => None,
             };
-            found.extend(access.into_iter().chain(link).map(|one| (proxy.name.as_str(), one)));
+            let mut unresolved = proxy.report.iter().flat_map(|report| &report.unresolved);
+            let unresolved = unresolved.find(|(job, _)| *job == id);
+            let name = unresolved.map(|(_, host)| ReachProblem::Unresolved { host: host.clone() });
+            let all = [access, link, name].into_iter().flatten();
+            found.extend(all.map(|one| (proxy.name.as_str(), one)));
         }
         found
     }
