@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use orch_env::retry::Backoff;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::error::ServerLinkError;
-use super::lookup::{look_up_all, look_up_and_apply, look_up_new};
+use super::lookup::{look_up_and_apply, refresh_addresses};
 use super::services::Services;
 use crate::clock::SharedClock;
 use crate::limits::{RPC_MESSAGE_BYTES_MAX, SERVICES_BYTES};
@@ -29,8 +29,6 @@ const RETRY_DELAY_MAX: Duration = Duration::from_secs(3);
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
 /// Time between the last change and the next write of the copy.
 const SAVE_DELAY: Duration = Duration::from_secs(10);
-/// How long the addresses of a host name are used before it is looked up again.
-const HOST_CACHE_TTL: Duration = Duration::from_secs(60);
 
 /// The servers to follow, and the file that caches their data.
 #[derive(Debug, Clone)]
@@ -53,47 +51,54 @@ pub fn follow(
 ) -> BoxFuture<'static, ()> {
     services.set_lost_servers(true);
     Box::pin(async move {
-        let mut backoff = Backoff::new(RETRY_DELAY_MIN, RETRY_DELAY_MAX);
-        let mut save_at: Option<Instant> = None;
-        let mut is_first_stream = true;
-        // A copy that an earlier release has saved has no addresses.
-        look_up_new(&services, services.named_hosts()).await;
-        loop {
-            let mut servers = source.servers.borrow().clone();
-            let known = services.read().servers.clone();
-            servers.extend(
-                known.into_iter().filter(|server| !servers.contains(server)).collect::<Vec<_>>(),
-            );
-            let turn = source.clock.random() as usize % servers.len().max(1);
-            if let Some(server) = servers.get(turn) {
-                let began = Instant::now();
-                let ended = tokio::select! {
-                    ended = follow_server(&source, &services, server, &mut save_at) => ended,
-                    () = stop.cancelled() => break,
-                };
-                services.set_lost_servers(true);
-                let why = match ended {
-                    Ok(()) => "the server ended the stream".to_owned(),
-                    Err(error) => error.to_string(),
-                };
-                tracing::debug!(server, why, "services are not followed");
-                // There may be no server when this process starts again.
-                if save_at.take().is_some() {
-                    save(&source, &services).await;
-                }
-                backoff.reset_after(began.elapsed());
-                // The saved addresses of host names may be old, and no stream may begin for long.
-                if std::mem::take(&mut is_first_stream) || has_new_hosts(&services) {
-                    stop.run_until_cancelled(look_up_all(&services)).await;
-                }
-            }
-            tokio::select! {
-                () = backoff.wait() => {}
-                () = stop.cancelled() => break,
-            }
+        let new_hosts = Notify::new();
+        tokio::select! {
+            biased;
+            () = follow_servers(&source, &services, &new_hosts, &stop) => {}
+            () = refresh_addresses(&services, &new_hosts) => {}
         }
         save(&source, &services).await;
     })
+}
+
+async fn follow_servers(
+    source: &ServiceSource,
+    services: &Services,
+    new_hosts: &Notify,
+    stop: &CancellationToken,
+) {
+    let mut backoff = Backoff::new(RETRY_DELAY_MIN, RETRY_DELAY_MAX);
+    let mut save_at: Option<Instant> = None;
+    loop {
+        let mut servers = source.servers.borrow().clone();
+        let known = services.read().servers.clone();
+        servers.extend(
+            known.into_iter().filter(|server| !servers.contains(server)).collect::<Vec<_>>(),
+        );
+        let turn = source.clock.random() as usize % servers.len().max(1);
+        if let Some(server) = servers.get(turn) {
+            let began = Instant::now();
+            let ended = tokio::select! {
+                ended = follow_server(source, services, server, &mut save_at, new_hosts) => ended,
+                () = stop.cancelled() => break,
+            };
+            services.set_lost_servers(true);
+            let why = match ended {
+                Ok(()) => "the server ended the stream".to_owned(),
+                Err(error) => error.to_string(),
+            };
+            tracing::debug!(server, why, "services are not followed");
+            // There may be no server when this process starts again.
+            if save_at.take().is_some() {
+                save(source, services).await;
+            }
+            backoff.reset_after(began.elapsed());
+        }
+        tokio::select! {
+            () = backoff.wait() => {}
+            () = stop.cancelled() => break,
+        }
+    }
 }
 
 /// One stream, from connecting to its end. `save_at` is when the copy is written next, if it has changed.
@@ -102,6 +107,7 @@ async fn follow_server(
     services: &Services,
     server: &str,
     save_at: &mut Option<Instant>,
+    new_hosts: &Notify,
 ) -> Result<(), ServerLinkError> {
     let members = MemberClient::new(&source.net, CONNECT_TIMEOUT)
         .keep_alive(KeepAlive::every(KEEP_ALIVE_INTERVAL));
@@ -115,7 +121,6 @@ async fn follow_server(
     let stream = client.follow(request).await?;
     let mut stream = stream.into_inner();
     services.discard_partial();
-    let mut look_up_at = Instant::now();
     loop {
         let due = save_at.unwrap_or_else(|| Instant::now() + SAVE_DELAY);
         tokio::select! {
@@ -129,7 +134,7 @@ async fn follow_server(
                     let changed =
                         !message.services.is_empty() || !message.hosts.is_empty() || message.all;
                     let is_last = !message.more;
-                    look_up_and_apply(services, message).await;
+                    look_up_and_apply(services, message, new_hosts).await;
                     if is_last {
                         services.set_lost_servers(false);
                     }
@@ -139,9 +144,6 @@ async fn follow_server(
                     } else if changed && save_at.is_none() {
                         *save_at = Some(Instant::now() + SAVE_DELAY);
                     }
-                    if is_last && look_up_at > Instant::now() && has_new_hosts(services) {
-                        look_up_at = Instant::now();
-                    }
                 }
                 Ok(None) => return Ok(()),
                 Err(status) => return Err(ServerLinkError::Call(status)),
@@ -149,10 +151,6 @@ async fn follow_server(
             () = tokio::time::sleep_until(due), if save_at.is_some() => {
                 *save_at = None;
                 save(source, services).await;
-            }
-            () = tokio::time::sleep_until(look_up_at) => {
-                look_up_all(services).await;
-                look_up_at = Instant::now() + HOST_CACHE_TTL;
             }
         }
     }
@@ -162,12 +160,6 @@ async fn follow_server(
 fn recovery_of(services: &Services, cluster_id: u64) -> u64 {
     let known = services.read();
     if known.cluster_id == cluster_id { known.recovery } else { 0 }
-}
-
-fn has_new_hosts(services: &Services) -> bool {
-    let named = services.named_hosts();
-    let known = services.read();
-    named.iter().any(|host| known.needs_lookup(host))
 }
 
 async fn save(source: &ServiceSource, services: &Services) {

@@ -1,12 +1,12 @@
 //! Finds the addresses of nodes and servers that are known only by name, for example because an
 //! agent of an earlier release reports no address.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures::{Stream, StreamExt as _, stream};
-use tokio::time::{sleep, timeout};
+use futures::{StreamExt as _, stream};
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::rpc::v1;
 use crate::services::Services;
@@ -16,54 +16,80 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long services wait for the addresses of new names. It is short, so that a slow resolver does
 /// not hold back the services whose addresses are known.
 const NEW_HOSTS_TIMEOUT: Duration = Duration::from_secs(1);
-/// Changes of services wait for a round of lookups, so names that time out must not queue up.
+/// How long the addresses of a name are used before it is looked up again.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
+/// The same for a name without an address, and for that of a node with a protected port.
+const SHORT_INTERVAL: Duration = Duration::from_secs(5);
+/// So that names that time out don't hold back the others for long.
 const CONCURRENT_LOOKUPS: usize = 16;
 
-/// Each host with its addresses; none if the lookup has failed.
-fn resolve(hosts: BTreeSet<String>) -> impl Stream<Item = (String, Vec<IpAddr>)> {
-    let look_up = |host: String| async move {
-        let found = match timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host((host.clone(), 0))).await
-        {
+/// Stores the addresses of each host as they arrive.
+async fn look_up(services: &Services, hosts: BTreeSet<String>) {
+    let one = |host: String| async move {
+        let found = tokio::net::lookup_host((host.clone(), 0));
+        let found = match timeout(LOOKUP_TIMEOUT, found).await {
             Ok(Ok(found)) => found.map(|address| address.ip()).collect(),
             Ok(Err(_)) | Err(_) => Vec::new(),
         };
-        (host, found)
+        services.put_addresses(host, found);
     };
-    stream::iter(hosts).map(look_up).buffer_unordered(CONCURRENT_LOOKUPS)
+    stream::iter(hosts).for_each_concurrent(CONCURRENT_LOOKUPS, one).await;
 }
 
-/// Looks up all names. One that is not found keeps its earlier addresses.
-pub(crate) async fn look_up_all(services: &Services) {
-    let mut hosts: BTreeMap<_, _> = resolve(services.named_hosts()).collect().await;
-    for (host, found) in hosts.iter_mut().filter(|(_, found)| found.is_empty()) {
-        *found = services.read().addresses(host);
+/// Keeps the addresses of all names current, also while no server answers. `new_hosts` is notified
+/// when the services may have a name without an address.
+pub(crate) async fn refresh_addresses(services: &Services, new_hosts: &Notify) {
+    let mut refresh_at = Instant::now();
+    let mut warned_of = BTreeSet::new();
+    loop {
+        let mut hosts = services.named_hosts();
+        if refresh_at <= Instant::now() {
+            refresh_at = Instant::now() + REFRESH_INTERVAL;
+            services.keep_addresses_of(&hosts);
+            warned_of.clear();
+        } else {
+            hosts = urgent_hosts(services);
+        }
+        look_up(services, hosts).await;
+        let mut unresolved = services.named_hosts();
+        unresolved.retain(|host| services.read().is_unresolved(host));
+        if let Some(first) = unresolved.difference(&warned_of).next() {
+            tracing::warn!(
+                count = unresolved.len(),
+                %first,
+                "can't resolve the host names of some nodes or servers; add them to DNS or /etc/hosts"
+            );
+        }
+        warned_of = unresolved;
+        let is_urgent = !urgent_hosts(services).is_empty();
+        let next = if is_urgent { Instant::now() + SHORT_INTERVAL } else { refresh_at };
+        let _ = timeout_at(next, new_hosts.notified()).await;
     }
-    let unresolved: Vec<_> = hosts.iter().filter(|(_, found)| found.is_empty()).collect();
-    if let Some((first, _)) = unresolved.first() {
-        tracing::warn!(
-            count = unresolved.len(),
-            %first,
-            "can't resolve the host names of some nodes or servers; add them to DNS or /etc/hosts"
-        );
-    }
-    services.set_addresses(hosts);
 }
 
-/// Looks up those of `hosts` that never were. What is not found in time is left to [`look_up_all`].
+/// The names that are looked up after the short interval.
+fn urgent_hosts(services: &Services) -> BTreeSet<String> {
+    let mut hosts = services.named_hosts();
+    let known = services.read();
+    let protected: BTreeSet<_> = known.protected_hosts().collect();
+    hosts.retain(|host| known.is_unresolved(host) || protected.contains(host.as_str()));
+    hosts
+}
+
+/// Looks up those of `hosts` that never were. What is not found in time is left to
+/// [`refresh_addresses`].
 pub(crate) async fn look_up_new(services: &Services, mut hosts: BTreeSet<String>) {
     hosts.retain(|host| services.read().needs_lookup(host));
-    if hosts.is_empty() {
-        return;
-    }
-    let mut found: BTreeMap<_, _> =
-        resolve(hosts).take_until(sleep(NEW_HOSTS_TIMEOUT)).collect().await;
-    found.retain(|_, addresses| !addresses.is_empty());
-    services.add_addresses(found);
+    let _ = timeout(NEW_HOSTS_TIMEOUT, look_up(services, hosts)).await;
 }
 
 /// Applies a message once its new nodes have addresses. Otherwise a replica on such a node would
 /// replace another one before it can be reached.
-pub(crate) async fn look_up_and_apply(services: &Services, message: v1::Services) {
+pub(crate) async fn look_up_and_apply(
+    services: &Services,
+    message: v1::Services,
+    new_hosts: &Notify,
+) {
     let mut hosts = BTreeSet::new();
     {
         let known = services.read();
@@ -71,11 +97,22 @@ pub(crate) async fn look_up_and_apply(services: &Services, message: v1::Services
             let replicas = service.replicas.iter().chain(&service.not_ready);
             let protected = service.protected.iter().flat_map(|all| &all.ports);
             let all = replicas.map(|one| &one.host).chain(protected.map(|port| &port.host));
-            hosts.extend(all.filter(|host| known.needs_lookup(host)).cloned());
+            hosts.extend(all.filter(|host| known.is_unresolved(host)).cloned());
         }
     }
+    let had_unresolved = !hosts.is_empty();
     look_up_new(services, hosts).await;
+    let is_last = !message.more;
     services.apply(message);
+    if had_unresolved || (is_last && has_new_hosts(services)) {
+        new_hosts.notify_one();
+    }
+}
+
+fn has_new_hosts(services: &Services) -> bool {
+    let named = services.named_hosts();
+    let known = services.read();
+    named.iter().any(|host| known.needs_lookup(host))
 }
 
 #[cfg(test)]
@@ -91,12 +128,33 @@ mod tests {
     #[tokio::test]
     async fn a_replica_on_a_new_node_is_not_seen_before_its_address() {
         let services = Services::default();
-        let mut applying = std::pin::pin!(look_up_and_apply(&services, on_localhost()));
+        let new_hosts = Notify::new();
+        let mut applying = std::pin::pin!(look_up_and_apply(&services, on_localhost(), &new_hosts));
         while futures::poll!(&mut applying).is_pending() {
             assert!(services.is_empty());
             tokio::task::yield_now().await;
         }
         assert_eq!(services.len(), 1);
         assert!(!services.read().addresses("localhost").is_empty());
+    }
+
+    #[test]
+    fn names_without_an_address_and_those_with_protected_ports_are_looked_up_soon() {
+        let on = |host: &str| v1::ServiceReplica { host: host.into(), ..Default::default() };
+        let ports = vec![v1::ProtectedPort { host: "protected".into(), number: 80 }];
+        let web = v1::Service {
+            replicas: ["known", "new", "failed", "protected", "192.0.2.1"].map(on).into(),
+            protected: Some(v1::ProtectedAddresses { ports, ..Default::default() }),
+            ..Default::default()
+        };
+        let services = Services::default();
+        services.apply(v1::Services { services: vec![web], ..Default::default() });
+        for host in ["known", "protected"] {
+            services.put_addresses(host.into(), vec![[192, 0, 2, 2].into()]);
+        }
+        for host in ["known", "failed"] {
+            services.put_addresses(host.into(), Vec::new());
+        }
+        assert_eq!(Vec::from_iter(urgent_hosts(&services)), ["failed", "new", "protected"]);
     }
 }

@@ -168,11 +168,11 @@ mod tests {
         assert_eq!(check("203.0.113.7:8001"), Ok(()));
 
         // What a failed lookup leaves.
-        services.set_addresses([("n1".into(), Vec::new())].into());
+        services.put_addresses("n1".into(), Vec::new());
         assert_eq!(check("203.0.113.7:8000"), unresolved);
         assert_eq!(check("203.0.113.7:8001"), Ok(()));
 
-        services.set_addresses([("n1".into(), vec![Ipv4Addr::new(203, 0, 113, 7).into()])].into());
+        services.put_addresses("n1".into(), vec![Ipv4Addr::new(203, 0, 113, 7).into()]);
         assert_eq!(check("203.0.113.7:8000"), Err(EgressError::OtherProject));
         assert_eq!(check("203.0.113.2:8000"), Ok(()));
     }

@@ -196,15 +196,18 @@ impl ServiceCatalog {
         hosts.map(|host| host.trim_matches(['[', ']']))
     }
 
+    /// The hosts that have a protected port.
+    pub(crate) fn protected_hosts(&self) -> impl Iterator<Item = &str> {
+        let all = self.all_services().filter_map(|(_, _, service)| service.protected.as_ref());
+        all.flat_map(|of_job| &of_job.ports).map(|port| port.host.as_str())
+    }
+
     fn named_hosts(&self) -> BTreeSet<String> {
         let hosts =
             self.nodes().into_iter().chain(self.server_hosts()).chain([self.leader.as_str()]);
         let not_ready = self.all_services().flat_map(|(_, _, service)| &service.not_ready);
         let hosts = hosts.chain(not_ready.map(|replica| replica.host.as_str()));
-        let protected =
-            self.all_services().filter_map(|(_, _, service)| service.protected.as_ref());
-        let hosts =
-            hosts.chain(protected.flat_map(|all| &all.ports).map(|port| port.host.as_str()));
+        let hosts = hosts.chain(self.protected_hosts());
         hosts.filter(|host| is_host_name(host)).map(str::to_owned).collect()
     }
 }
@@ -426,21 +429,20 @@ impl Services {
         self.read().named_hosts()
     }
 
-    pub(crate) fn set_addresses(&self, hosts: BTreeMap<String, Vec<IpAddr>>) {
+    /// Stores the result of a lookup. A name that was not found keeps its earlier addresses.
+    pub(crate) fn put_addresses(&self, host: String, found: Vec<IpAddr>) {
         let mut known = self.known.write();
-        if known.hosts != hosts {
-            known.hosts = hosts;
+        let addresses = known.hosts.entry(host).or_default();
+        if !found.is_empty() && *addresses != found {
+            *addresses = found;
             drop(known);
             self.notify(ChangedServices { all: true, ..ChangedServices::default() });
         }
     }
 
-    /// Adds to the addresses of other hosts.
-    pub(crate) fn add_addresses(&self, hosts: BTreeMap<String, Vec<IpAddr>>) {
-        if !hosts.is_empty() {
-            self.known.write().hosts.extend(hosts);
-            self.notify(ChangedServices { all: true, ..ChangedServices::default() });
-        }
+    /// Discards the addresses of all other names.
+    pub(crate) fn keep_addresses_of(&self, hosts: &BTreeSet<String>) {
+        self.known.write().hosts.retain(|host, _| hosts.contains(host));
     }
 
     /// Loads the copy that an earlier process saved; an unreadable one is ignored.
@@ -454,11 +456,10 @@ impl Services {
             if message.saved_format != SAVED_FORMAT {
                 message.position = 0;
             }
-            let parse = |saved: &v1::HostAddresses| {
+            for saved in std::mem::take(&mut message.saved_addresses) {
                 let addresses = saved.addresses.iter().filter_map(|address| address.parse().ok());
-                (saved.host.clone(), addresses.collect())
-            };
-            self.set_addresses(message.saved_addresses.iter().map(parse).collect());
+                self.put_addresses(saved.host, addresses.collect());
+            }
             self.apply(message);
         }
     }
@@ -593,7 +594,8 @@ mod tests {
         let all = vec![service("web", "n1", ""), service("db", "n2", "")];
         services.apply(v1::Services { all: true, services: all, ..Default::default() });
         let found: Vec<IpAddr> = ["fd00::1", "10.0.0.1"].map(|ip| ip.parse().unwrap()).into();
-        services.set_addresses([("n1".into(), found.clone()), ("n2".into(), Vec::new())].into());
+        services.put_addresses("n1".into(), found.clone());
+        services.put_addresses("n2".into(), Vec::new());
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("services");
         services.save(&path).unwrap();

@@ -150,10 +150,10 @@ impl RecordWriter<'_> {
             }
             Resolution::Empty => {}
             // An empty answer would say that the service has no address.
-            Resolution::Hosts(hosts) if self.awaits_lookup(&hosts) => {
+            Resolution::Hosts(hosts) if self.are_unresolved(&hosts) => {
                 return ResponseCode::ServFail;
             }
-            Resolution::Leader if self.known.needs_lookup(&self.known.leader) => {
+            Resolution::Leader if self.known.is_unresolved(&self.known.leader) => {
                 return ResponseCode::ServFail;
             }
             Resolution::Leader => self.hosts(vec![self.known.leader.clone()]),
@@ -184,10 +184,9 @@ impl RecordWriter<'_> {
         ResponseCode::NoError
     }
 
-    /// Whether no host has an address yet, but a lookup may still find one.
-    fn awaits_lookup(&self, hosts: &[String]) -> bool {
-        hosts.iter().all(|host| self.known.is_unresolved(host))
-            && hosts.iter().any(|host| self.known.needs_lookup(host))
+    /// Whether there are hosts, but the address of none is known.
+    fn are_unresolved(&self, hosts: &[String]) -> bool {
+        !hosts.is_empty() && hosts.iter().all(|host| self.known.is_unresolved(host))
     }
 
     fn hosts(&mut self, hosts: Vec<String>) {

@@ -113,7 +113,7 @@ fn services_replicas_and_ports_have_names() {
 }
 
 #[test]
-fn a_node_that_awaits_its_lookup_is_not_said_to_have_no_address() {
+fn a_node_whose_name_has_not_resolved_is_not_said_to_have_no_address() {
     let services = Services::default();
     let replicas = vec![v1::ServiceReplica { host: "n1".into(), ..Default::default() }];
     let db = v1::Service { project: "p".into(), job: "db".into(), replicas, ..Default::default() };
@@ -125,9 +125,9 @@ fn a_node_that_awaits_its_lookup_is_not_said_to_have_no_address() {
         }
     };
     expect(ResponseCode::ServFail, 0);
-    services.set_addresses([("n1".into(), Vec::new())].into());
-    expect(ResponseCode::NoError, 0);
-    services.set_addresses([("n1".into(), vec![[10, 0, 0, 7].into()])].into());
+    services.put_addresses("n1".into(), Vec::new());
+    expect(ResponseCode::ServFail, 0);
+    services.put_addresses("n1".into(), vec![[10, 0, 0, 7].into()]);
     expect(ResponseCode::NoError, 1);
 }
 

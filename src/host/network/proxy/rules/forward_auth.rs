@@ -141,6 +141,10 @@ impl ForwardAuth {
         let client = shared.rules.auth_clients.get(&shared.services, owner, is_shared);
         let mut answer = client.send(question).await.map_err(|error| match error {
             EgressError::Forbidden => unavailable("proxies don't call this address"),
+            // Clients see this text, and the names of nodes are not theirs to know.
+            EgressError::UnresolvedNode(_) => {
+                unavailable("the host name of a node does not resolve; the proxy's log names it")
+            }
             error => unavailable(error),
         })?;
         let body = answer.body(BODY_BYTES).await.map_err(unavailable)?;
