@@ -61,6 +61,7 @@ pub fn follow(
     })
 }
 
+/// One stream after the other, until `stop`.
 async fn follow_servers(
     source: &ServiceSource,
     services: &Services,

@@ -153,10 +153,10 @@ impl RecordWriter<'_> {
             Resolution::Hosts(hosts) if self.are_unresolved(&hosts) => {
                 return ResponseCode::ServFail;
             }
-            Resolution::Leader if self.known.is_unresolved(&self.known.leader) => {
-                return ResponseCode::ServFail;
+            Resolution::Leader => {
+                let hosts = vec![self.known.leader.clone()];
+                return self.write(Resolution::Hosts(hosts), random);
             }
-            Resolution::Leader => self.hosts(vec![self.known.leader.clone()]),
             Resolution::Hosts(mut hosts) => {
                 shuffle(&mut hosts, random);
                 self.hosts(hosts);
