@@ -2,7 +2,8 @@
 //! restored or removed. A cluster that has lost the record of the move learns it from the listing.
 //!
 //! Each has a file in `handovers` in the data directory. A move back keeps the file, since that move
-//! may fail and leave an incomplete copy.
+//! may fail and leave an incomplete copy. The file's first line is for people: the package shows it
+//! when it keeps an older release, which does not know these files, from joining a new cluster.
 
 #![expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
 
@@ -45,7 +46,10 @@ impl HandoverStore {
         let data_dir = self.data_dir.clone();
         let directory = self.directory();
         let path = self.path(&volume.name, volume.is_process);
-        let bytes = handover.encode_to_vec();
+        let user = if volume.is_process { "process" } else { "container" };
+        let target = &handover.target_node;
+        let line = format!("volume {} of a {user}, sent to node {target}\n", volume.name);
+        let bytes = [line.into_bytes(), handover.encode_to_vec()].concat();
         let write = move || -> io::Result<()> {
             fs::create_dir_all(directory)?;
             sync_directory(&data_dir)?;
@@ -102,7 +106,10 @@ fn files_in(directory: &Path) -> io::Result<BTreeSet<PathBuf>> {
 
 fn read(path: &Path) -> io::Result<Option<VolumeHandover>> {
     let handover = match fs::read(path) {
-        Ok(bytes) => VolumeHandover::decode(bytes.as_slice()).map_err(io::Error::other),
+        Ok(bytes) => match bytes.splitn(2, |byte| *byte == b'\n').nth(1) {
+            Some(record) => VolumeHandover::decode(record).map_err(io::Error::other),
+            None => Err(io::ErrorKind::UnexpectedEof.into()),
+        },
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => Err(error),
     };
@@ -129,8 +136,12 @@ mod tests {
         let volume = VolumeId { name: "db".into(), is_process: false };
         assert!(!listed(dir.path(), "id:a", false).await.unwrap());
 
-        let handover = VolumeHandover { source_identity: "id:a".into(), ..Default::default() };
+        let source_identity = "id:a".to_owned();
+        let target_node = "n2".to_owned();
+        let handover = VolumeHandover { source_identity, target_node, ..Default::default() };
         store.record(&volume, &handover).await;
+        let bytes = fs::read(store.path("db", false)).unwrap();
+        assert!(bytes.starts_with(b"volume db of a container, sent to node n2\n"));
         assert!(listed(dir.path(), "id:a", false).await.unwrap());
         assert!(!listed(dir.path(), "id:b", false).await.unwrap());
         assert!(!listed(dir.path(), "id:a", true).await.unwrap());
