@@ -56,6 +56,8 @@ impl NodeSpec {
     pub const PRIVILEGED: &str = "privileged";
     /// The attribute with the address at which other hosts reach the node, if `address` is a name.
     pub const IP: &str = "ip";
+    /// The attribute with the other addresses of the node's interfaces, separated by commas.
+    pub const OTHER_IPS: &str = "ip.others";
     /// The attribute from which [`Capability::TaskOptions`] is derived. Agents still send it, for
     /// clusters below format 5.
     pub const OPTIONS: &str = "task.options";
@@ -81,6 +83,19 @@ impl NodeSpec {
             Ok(_) => &self.address,
             Err(_) => self.attributes.get(Self::IP).unwrap_or(&self.address),
         }
+    }
+
+    /// The name that others have to look up, if its agent reports no IP address.
+    pub fn unaddressed_name(&self) -> Option<&str> {
+        let advertised = self.advertised_address();
+        let is_name = advertised.parse::<std::net::IpAddr>().is_err();
+        (is_name && !self.is_simulated()).then_some(advertised)
+    }
+
+    /// The node's addresses besides the advertised one. Agents up to 0.4 report none.
+    pub fn other_addresses(&self) -> impl Iterator<Item = std::net::IpAddr> {
+        let all = self.attributes.get(Self::OTHER_IPS).into_iter().flat_map(|all| all.split(','));
+        all.filter_map(|address| address.parse().ok())
     }
 
     /// The platform of the images that its agent loads, for example `linux/amd64`.
@@ -224,6 +239,10 @@ pub struct Node {
     /// The fault of the host that the agent reports.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault: Option<NodeFault>,
+    /// For a node with an [`unaddressed_name`](NodeSpec::unaddressed_name): the proxies that can't
+    /// resolve it, one for each set of groups. None until the proxies have tried.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unresolved_by: Option<Vec<NodeName>>,
 }
 
 /// A condition of a host under which it gets no new work.
@@ -366,6 +385,7 @@ impl Node {
             losses: Vec::new(),
             probation_until: None,
             runtimes_since: None,
+            unresolved_by: None,
             fault: None,
         }
     }

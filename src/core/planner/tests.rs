@@ -47,6 +47,7 @@ mod shares;
 mod shortage;
 mod replacements;
 mod surge;
+mod unresolved;
 mod volumes;
 mod maintenance;
 

@@ -89,8 +89,13 @@ impl ApplyContext<'_> {
                 node.runtimes_since
             }
         });
+        // Proxies only look up the names of ready nodes.
+        let looked_up = known.as_ref().filter(|node| {
+            node.state == NodeState::Ready && node.unaddressed_name() == spec.unaddressed_name()
+        });
         let node = Node {
             runtimes_since,
+            unresolved_by: looked_up.and_then(|node| node.unresolved_by.clone()),
             fault: if another { None } else { known.as_ref().and_then(|node| node.fault.clone()) },
             spec: spec.clone(),
             state: NodeState::Ready,
@@ -305,6 +310,17 @@ impl ApplyContext<'_> {
             self.put_node(node, NodeChange::Eligibility);
         }
         Ok(Reply::Done)
+    }
+
+    /// Changes nothing if the node has another name by now.
+    pub(super) fn set_unresolved_by(&mut self, name: &NodeName, host: &str, proxies: &[NodeName]) {
+        if let Some(node) = self.state.node(name)
+            && node.unaddressed_name() == Some(host)
+            && node.unresolved_by.as_deref() != Some(proxies)
+        {
+            let node = Node { unresolved_by: Some(proxies.to_vec()), ..Node::clone(node) };
+            self.put_node(node, NodeChange::Eligibility);
+        }
     }
 
     /// Puts a node on probation after a start has failed for a reason of its own. At most a third

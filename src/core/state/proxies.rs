@@ -26,6 +26,12 @@ pub enum ProxyChange {
     Remove(NodeName),
     /// A known proxy reports other capabilities; none after a downgrade to release 0.4.
     SetCapabilities(NodeName, Option<Capabilities>),
+    /// These proxies can't resolve the host name of a node.
+    SetUnresolved {
+        node: NodeName,
+        host: String,
+        proxies: Vec<NodeName>,
+    },
 }
 
 impl From<ProxyChange> for Command {
@@ -43,6 +49,7 @@ impl Change for ProxyChange {
         match self {
             Self::Report(..) | Self::SetState(..) | Self::Remove(_) => Rule::ProxyRecords.format(),
             Self::SetCapabilities(..) => Rule::Capabilities.format(),
+            Self::SetUnresolved { .. } => Rule::UnresolvedNodes.format(),
         }
     }
 
@@ -67,6 +74,10 @@ impl Change for ProxyChange {
                 if let Some(known) = table.0.get_mut(name) {
                     Arc::make_mut(known).capabilities.clone_from(capabilities);
                 }
+                return Ok(Reply::Done);
+            }
+            Self::SetUnresolved { node, host, proxies } => {
+                context.set_unresolved_by(node, host, proxies);
                 return Ok(Reply::Done);
             }
         };

@@ -202,6 +202,9 @@ async fn run_agent(
     let follower = (runtimes.docker.is_some() || (runtimes.is_real_host && config.network.proxy))
         .then(|| NetworkFollower::new(&config, &env, &spec, dns.clone(), network.clone()))
         .flatten();
+    if runtimes.is_real_host {
+        tracker.spawn(until_cancelled(down.clone(), crate::addresses::report(spec.clone())));
+    }
     spec_watch.mark_unchanged();
     for runtime in runtimes.fixed {
         let monitor = RuntimeMonitor::new(&events, &owner_watch, &clock);

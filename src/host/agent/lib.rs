@@ -18,6 +18,7 @@ use orch_network as network;
 use orch_rpc as rpc;
 
 pub mod limits;
+mod addresses;
 mod assignment_cache;
 mod cgroup;
 mod backups;

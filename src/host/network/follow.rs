@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use orch_env::retry::Backoff;
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -51,23 +51,17 @@ pub fn follow(
 ) -> BoxFuture<'static, ()> {
     services.set_lost_servers(true);
     Box::pin(async move {
-        let new_hosts = Notify::new();
         tokio::select! {
             biased;
-            () = follow_servers(&source, &services, &new_hosts, &stop) => {}
-            () = refresh_addresses(&services, &new_hosts) => {}
+            () = follow_servers(&source, &services, &stop) => {}
+            () = refresh_addresses(&services) => {}
         }
         save(&source, &services).await;
     })
 }
 
 /// One stream after the other, until `stop`.
-async fn follow_servers(
-    source: &ServiceSource,
-    services: &Services,
-    new_hosts: &Notify,
-    stop: &CancellationToken,
-) {
+async fn follow_servers(source: &ServiceSource, services: &Services, stop: &CancellationToken) {
     let mut backoff = Backoff::new(RETRY_DELAY_MIN, RETRY_DELAY_MAX);
     let mut save_at: Option<Instant> = None;
     loop {
@@ -80,7 +74,7 @@ async fn follow_servers(
         if let Some(server) = servers.get(turn) {
             let began = Instant::now();
             let ended = tokio::select! {
-                ended = follow_server(source, services, server, &mut save_at, new_hosts) => ended,
+                ended = follow_server(source, services, server, &mut save_at) => ended,
                 () = stop.cancelled() => break,
             };
             services.set_lost_servers(true);
@@ -108,7 +102,6 @@ async fn follow_server(
     services: &Services,
     server: &str,
     save_at: &mut Option<Instant>,
-    new_hosts: &Notify,
 ) -> Result<(), ServerLinkError> {
     let members = MemberClient::new(&source.net, CONNECT_TIMEOUT)
         .keep_alive(KeepAlive::every(KEEP_ALIVE_INTERVAL));
@@ -135,7 +128,7 @@ async fn follow_server(
                     let changed =
                         !message.services.is_empty() || !message.hosts.is_empty() || message.all;
                     let is_last = !message.more;
-                    look_up_and_apply(services, message, new_hosts).await;
+                    look_up_and_apply(services, message).await;
                     if is_last {
                         services.set_lost_servers(false);
                     }

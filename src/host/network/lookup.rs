@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
-use tokio::sync::Notify;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::rpc::v1;
@@ -36,9 +35,8 @@ async fn look_up(services: &Services, hosts: BTreeSet<String>) {
     stream::iter(hosts).for_each_concurrent(CONCURRENT_LOOKUPS, one).await;
 }
 
-/// Keeps the addresses of all names current, also while no server answers. `new_hosts` is notified
-/// when the services may have a name without an address.
-pub(crate) async fn refresh_addresses(services: &Services, new_hosts: &Notify) {
+/// Keeps the addresses of all names current, also while no server answers.
+pub(crate) async fn refresh_addresses(services: &Services) {
     let mut refresh_at = Instant::now();
     let mut warned_of = BTreeSet::new();
     loop {
@@ -63,7 +61,7 @@ pub(crate) async fn refresh_addresses(services: &Services, new_hosts: &Notify) {
         warned_of = unresolved;
         let is_urgent = !urgent_hosts(services).is_empty();
         let next = if is_urgent { Instant::now() + SHORT_INTERVAL } else { refresh_at };
-        let _ = timeout_at(next, new_hosts.notified()).await;
+        let _ = timeout_at(next, services.new_hosts.notified()).await;
     }
 }
 
@@ -85,11 +83,7 @@ pub(crate) async fn look_up_new(services: &Services, mut hosts: BTreeSet<String>
 
 /// Applies a message once its new nodes have addresses. Otherwise a replica on such a node would
 /// replace another one before it can be reached.
-pub(crate) async fn look_up_and_apply(
-    services: &Services,
-    message: v1::Services,
-    new_hosts: &Notify,
-) {
+pub(crate) async fn look_up_and_apply(services: &Services, message: v1::Services) {
     let mut hosts = BTreeSet::new();
     {
         let known = services.read();
@@ -105,7 +99,7 @@ pub(crate) async fn look_up_and_apply(
     let is_last = !message.more;
     services.apply(message);
     if had_unresolved || (is_last && has_new_hosts(services)) {
-        new_hosts.notify_one();
+        services.new_hosts.notify_one();
     }
 }
 
@@ -128,8 +122,7 @@ mod tests {
     #[tokio::test]
     async fn a_replica_on_a_new_node_is_not_seen_before_its_address() {
         let services = Services::default();
-        let new_hosts = Notify::new();
-        let mut applying = std::pin::pin!(look_up_and_apply(&services, on_localhost(), &new_hosts));
+        let mut applying = std::pin::pin!(look_up_and_apply(&services, on_localhost()));
         while futures::poll!(&mut applying).is_pending() {
             assert!(services.is_empty());
             tokio::task::yield_now().await;
@@ -141,7 +134,7 @@ mod tests {
     #[test]
     fn names_without_an_address_and_those_with_protected_ports_are_looked_up_soon() {
         let on = |host: &str| v1::ServiceReplica { host: host.into(), ..Default::default() };
-        let ports = vec![v1::ProtectedPort { host: "protected".into(), number: 80 }];
+        let ports = vec![v1::ProtectedPort { host: "protected".into(), ..Default::default() }];
         let web = v1::Service {
             replicas: ["known", "new", "failed", "protected", "192.0.2.1"].map(on).into(),
             protected: Some(v1::ProtectedAddresses { ports, ..Default::default() }),

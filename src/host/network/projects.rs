@@ -99,7 +99,7 @@ impl Services {
                     if known.leads_to(ip, &port.host) {
                         return Err(EgressError::OtherProject);
                     }
-                    if known.is_unresolved(&port.host) {
+                    if port.everywhere || known.is_unresolved(&port.host) {
                         outcome = Err(EgressError::UnresolvedNode(port.host.clone()));
                     }
                 }
@@ -115,6 +115,29 @@ mod tests {
 
     use super::*;
 
+    fn port_8000(host: &str) -> v1::ProtectedPort {
+        v1::ProtectedPort { host: host.into(), number: 8000, everywhere: false }
+    }
+
+    #[test]
+    fn a_port_can_be_closed_at_the_addresses_that_its_host_gets_later() {
+        let ports = vec![v1::ProtectedPort { everywhere: true, ..port_8000("n1") }];
+        let protected = Some(v1::ProtectedAddresses { ports, ..Default::default() });
+        let db = v1::Service { project: "bank".into(), protected, ..Default::default() };
+        let services = Services::default();
+        services.apply(v1::Services { services: vec![db], ..Default::default() });
+        services.put_addresses("n1".into(), vec![Ipv4Addr::new(203, 0, 113, 7).into()]);
+        let check = |project, to: &str| {
+            services.filter_for(project, "web", None).check(to.parse().unwrap())
+        };
+        assert_eq!(
+            check("blog", "203.0.113.2:8000"),
+            Err(EgressError::UnresolvedNode("n1".into()))
+        );
+        assert_eq!(check("blog", "203.0.113.2:8001"), Ok(()));
+        assert_eq!(check("bank", "203.0.113.2:8000"), Ok(()));
+    }
+
     #[test]
     fn protected_addresses_are_open_to_their_project_and_to_admitted_jobs() {
         let member = |job: &str, last: u8, network: &str, allow: &str| v1::Service {
@@ -126,7 +149,7 @@ mod tests {
                     network: network.into(),
                     allow: vec![allow.into()],
                 }],
-                ports: vec![v1::ProtectedPort { host: format!("203.0.113.{last}"), number: 8000 }],
+                ports: vec![port_8000(&format!("203.0.113.{last}"))],
             }),
             ..Default::default()
         };
@@ -156,7 +179,7 @@ mod tests {
 
     #[test]
     fn a_protected_port_is_closed_everywhere_while_its_host_has_no_known_address() {
-        let ports = vec![v1::ProtectedPort { host: "n1".into(), number: 8000 }];
+        let ports = vec![port_8000("n1")];
         let protected = Some(v1::ProtectedAddresses { ports, ..Default::default() });
         let db = v1::Service { project: "bank".into(), protected, ..Default::default() };
         let services = Services::default();

@@ -85,6 +85,8 @@ pub(crate) struct ServiceCatalog {
     legacy_labels: BTreeMap<String, BTreeSet<(String, String)>>,
     /// The addresses of hosts that are known by name.
     hosts: BTreeMap<String, Vec<IpAddr>>,
+    /// The names of nodes that servers have asked this proxy to look up.
+    node_names: BTreeSet<String>,
     /// The projects for which each host name and wildcard is kept; with tokens, only one.
     pub(crate) host_owners: BTreeMap<String, BTreeSet<String>>,
 }
@@ -208,6 +210,7 @@ impl ServiceCatalog {
         let not_ready = self.all_services().flat_map(|(_, _, service)| &service.not_ready);
         let hosts = hosts.chain(not_ready.map(|replica| replica.host.as_str()));
         let hosts = hosts.chain(self.protected_hosts());
+        let hosts = hosts.chain(self.node_names.iter().map(String::as_str));
         hosts.filter(|host| is_host_name(host)).map(str::to_owned).collect()
     }
 }
@@ -266,8 +269,10 @@ pub struct Services {
     /// The subscriber to changes, if there is one.
     change_feed: Arc<OnceLock<Arc<ChangeFeed>>>,
     has_lost_servers: Arc<AtomicBool>,
-    /// Notified when an exposed service has changed.
+    /// Notified when an exposed service or the address of a name has changed.
     exposed_changed: Arc<Notify>,
+    /// Notified when there may be a name without an address.
+    pub(crate) new_hosts: Arc<Notify>,
 }
 
 /// Services that have changed, as project and job.
@@ -362,6 +367,7 @@ impl Services {
         }
         if let Some(mut list) = list {
             list.hosts = std::mem::take(&mut known.hosts);
+            list.node_names = std::mem::take(&mut known.node_names);
             *known = list;
         }
         *known = ServiceCatalog {
@@ -437,7 +443,23 @@ impl Services {
             *addresses = found;
             drop(known);
             self.notify(ChangedServices { all: true, ..ChangedServices::default() });
+            self.exposed_changed.notify_one();
         }
+    }
+
+    /// Replaces the names that are looked up whether or not their nodes have replicas.
+    pub(crate) fn set_node_names(&self, names: BTreeSet<String>) {
+        let mut known = self.known.write();
+        if !names.is_subset(&known.node_names) {
+            self.new_hosts.notify_one();
+        }
+        known.node_names = names;
+    }
+
+    /// Those of these names that have an address.
+    pub fn resolved_node_names(&self) -> BTreeSet<String> {
+        let known = self.read();
+        known.node_names.iter().filter(|name| !known.is_unresolved(name)).cloned().collect()
     }
 
     /// Discards the addresses of all other names.

@@ -1,7 +1,7 @@
 //! Host names and addresses of one project, as another project's jobs find them.
 
 use super::{browser, get, runtime, web};
-use crate::support::{Cluster, LONG, wait_until};
+use crate::support::{Cluster, LONG, Namespace, wait_until};
 
 #[test]
 fn no_project_gets_past_the_rules_of_another_or_takes_its_requests() {
@@ -82,4 +82,27 @@ fn no_project_gets_past_the_rules_of_another_or_takes_its_requests() {
     expect("bank.example", 404);
     cluster.orch(&["project", "release", "bank", "--host", "bank.example"]).ok();
     assert_eq!(expect("bank.example", 200), blog);
+}
+
+#[test]
+fn an_agent_reports_the_addresses_that_its_host_gets_and_loses() {
+    let host = Namespace::hub("192.0.2.1");
+    host.ip(&["link", "add", "br-0123456789ab", "type", "bridge"]);
+    host.ip(&["address", "add", "172.18.0.1/16", "dev", "br-0123456789ab"]);
+    host.enter();
+    let mut cluster = Cluster::start(1);
+    cluster.agent("n1", &["--runtime", "process"]);
+    let expect = |addresses: &str| {
+        wait_until(addresses, LONG, || {
+            let node =
+                cluster.orch(&["node", "status", "n1", "-o", "json"]).ok().json().to_string();
+            let attribute = format!("\"ip.others\":\"{addresses}\"");
+            if node.contains(&attribute) { Ok(()) } else { Err(node) }
+        });
+    };
+    expect("192.0.2.1");
+    host.ip(&["address", "add", "198.51.100.1/24", "dev", "bridge"]);
+    expect("192.0.2.1,198.51.100.1");
+    host.ip(&["address", "del", "192.0.2.1/24", "dev", "bridge"]);
+    expect("198.51.100.1");
 }

@@ -2,8 +2,8 @@
 
 use rustix::process::Signal;
 
-use super::web;
-use crate::support::{Cluster, LONG, wait_until};
+use super::{browser, get, runtime, wait_for, web};
+use crate::support::{Cluster, LONG, Namespace, wait_until};
 
 const EXPOSE: &str = "expose: { http: { host: web.example } }\nupdate: { min_healthy: 0s }";
 
@@ -41,7 +41,10 @@ fn a_proxy_without_access_or_contact_is_named() {
 }
 
 #[test]
-fn a_proxy_that_can_not_resolve_a_node_is_named() {
+fn a_proxy_that_can_not_resolve_a_node_is_named_and_keeps_its_replicas() {
+    // The replica on `localhost` listens on all addresses.
+    let host = Namespace::new("host");
+    host.enter();
     let mut cluster = Cluster::empty();
     cluster.server("s1", &[]);
     // The system refuses a name with an empty label without asking DNS.
@@ -49,13 +52,36 @@ fn a_proxy_that_can_not_resolve_a_node_is_named() {
         "n1",
         &["--runtime", "process", "--address", "n1..invalid", "--attr", "ip=n1..invalid"],
     );
-    cluster.proxy("p1", &[]);
+    let proxy = cluster.proxy("p1", &[]);
+    let runtime = runtime();
+    let client = browser(&cluster, &["web.example", "only.example"], &[proxy]);
 
     let unresolved = ["proxy p1 can't resolve the host name n1..invalid", "/etc/hosts"];
-    let file = cluster.job_file(&format!(
-        "job: web\nreplicas: 1\ncommand: [sleep, '300']\nports: {{ http: auto }}\n{EXPOSE}\n"
-    ));
-    cluster.orch(&["run", &file]).ok().says(&unresolved);
-    cluster.orch(&["status", "web"]).says(&unresolved);
+    let idle = |name: &str, more: &str| {
+        let expose = EXPOSE.replace("web", name);
+        cluster.job_file(&format!(
+            "job: {name}\nreplicas: 1\ncommand: [sleep, '300']\nports: {{ http: auto }}\n\
+             {expose}\n{more}\n"
+        ))
+    };
+    cluster.orch(&["run", &idle("only", "")]).ok().says(&unresolved);
+    cluster.orch(&["status", "only"]).says(&unresolved);
     cluster.orch(&["proxy", "status"]).ok().says(&unresolved);
+    let update = idle("web", "placement: { require: [node.name == n1] }");
+
+    cluster
+        .agent("n2", &["--runtime", "process", "--address", "localhost", "--attr", "ip=localhost"]);
+    let on_n2 = format!("{EXPOSE}\nplacement: {{ require: [node.name == n2] }}");
+    cluster.submit(&web(1, 1, &on_n2).replace("$ORCH_HOST:", ""));
+    wait_for(&runtime, &client, "http://web.example/", "version 1");
+    wait_until("p1 to have resolved n2", LONG, || {
+        let plan = cluster.orch(&["plan", &update]).to_string();
+        if plan.contains("no address at proxy p1") { Ok(()) } else { Err(plan) }
+    });
+    cluster.orch(&["run", &update, "--detach"]).ok();
+    cluster.orch(&["status", "web"]).says(&["no address at proxy p1"]);
+    wait_for(&runtime, &client, "http://web.example/", "version 1");
+
+    let (status, text) = runtime.block_on(get(&client, "http://only.example/")).unwrap();
+    assert!(status == 503 && text.contains("this proxy can't resolve"), "{status} {text}");
 }

@@ -133,6 +133,7 @@ pub(super) fn later_commands() -> Vec<Command> {
         format_4::listing("n1", 0, vec![FoundVolume { mark, ..format_4::found("data", "1") }]),
         Command::SetNodeCapabilities { node: name(), version: "0.5.0".into(), capabilities },
         ProxyChange::SetCapabilities(name(), Some(Capabilities::of_proxy())).into(),
+        ProxyChange::SetUnresolved { node: name(), host: "n1".into(), proxies: Vec::new() }.into(),
         Command::MarkTime { confirms: Some(Timestamp(1)), started_at: None },
         MoveChange::Survey { node: name(), since: Timestamp(1), survey: Default::default() }.into(),
         VolumeChange::AnonymousRemoved {

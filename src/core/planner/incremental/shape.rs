@@ -44,6 +44,8 @@ impl ShapeKey {
         let mut text = format!("{:?}", (&id.project, spec.priority, &spec.placement, gang, flags));
         text.push_str(&format!("{:?}", job.image_needs(job.current().version)));
         text.extend(spec.tasks.iter().map(task));
+        // Its proxies may not resolve every node.
+        text.extend(spec.expose.values().map(|exposed| format!("{:?}", exposed.groups)));
         Self::Shared(xxh3_128(text.as_bytes()))
     }
 }

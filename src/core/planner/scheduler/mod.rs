@@ -24,6 +24,7 @@ mod reserve;
 mod score;
 mod spread;
 mod suitable;
+mod unresolved;
 mod victim_ranking;
 mod victims;
 mod view;

@@ -23,6 +23,8 @@ pub(super) struct NodeTable {
     nodes: Vec<Arc<Node>>,
     /// A hash table with linear probing, at most half full.
     by_name: Vec<Option<(NodeName, NodeIndex)>>,
+    /// The nodes that are known only by name.
+    pub(super) unaddressed: Vec<NodeIndex>,
     domains: BTreeMap<NodeProperty, Domains>,
     presence: BTreeMap<JobId, Arc<[JobPresence]>>,
 }
@@ -74,6 +76,9 @@ impl NodeTable {
         for (at, node) in nodes.iter().enumerate() {
             let bucket = table.bucket(&node.name);
             table.by_name[bucket] = Some((node.name.clone(), at));
+            if node.unaddressed_name().is_some() {
+                table.unaddressed.push(at);
+            }
         }
         Self { nodes, ..table }
     }

@@ -60,6 +60,8 @@ pub enum NodeRefusal {
     NoPortFree,
     /// It can't put the replica on a cluster network.
     ClusterNetwork { why: String },
+    /// A proxy of the job has no address for its host name.
+    Unresolved { proxy: NodeName },
     /// It has the maximum number of replicas of the job.
     MaxPerNode,
     /// It has no replica of a job with which this one has to run.
@@ -132,6 +134,7 @@ impl NodeRefusal {
             Self::NoCapacity { .. } => "no_room",
             Self::PortTaken { .. } | Self::NoPortFree => "port",
             Self::ClusterNetwork { .. } => "cluster_network",
+            Self::Unresolved { .. } => "unresolved",
             Self::MaxPerNode => "max_per_node",
             Self::MissingCompanion { .. } => "without",
             Self::GroupElsewhere { .. } => "apart",
@@ -204,9 +207,10 @@ impl NodeRefusal {
             Self::VolumeRoot { path } => format!("does not allow volume {path}"),
             Self::Option { option, needs } => format!("has no {option} without {needs}"),
             Self::NoCapacity { resource } => format!("does not have enough free {resource}"),
-            Self::Runtime { .. } | Self::ClusterNetwork { .. } | Self::NoPortFree => {
-                format!("has {self}")
-            }
+            Self::Runtime { .. }
+            | Self::ClusterNetwork { .. }
+            | Self::Unresolved { .. }
+            | Self::NoPortFree => format!("has {self}"),
             Self::Leaving => "the replica is being moved off".to_owned(),
             Self::GroupElsewhere { node, .. } => format!("is not {node}, where its group runs"),
             Self::HasReplica
@@ -241,6 +245,11 @@ impl fmt::Display for NodeRefusal {
             Self::PortTaken { port } => write!(f, "port {port} in use"),
             Self::NoPortFree => f.write_str("no free port"),
             Self::ClusterNetwork { why } => write!(f, "no cluster network: {why}"),
+            Self::Unresolved { proxy } => write!(
+                f,
+                "no address at proxy {proxy}; add the node's host name to DNS or to the proxy's \
+                 /etc/hosts"
+            ),
             Self::MaxPerNode => f.write_str("max_per_node reached"),
             Self::MissingCompanion { job } => write!(f, "no replica of {job} (placement.with)"),
             Self::GroupElsewhere { group, node } => {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::node_table::{Domains, JobPresence, NodeCounts, NodeIndex, NodeTable};
 use super::refusal::refusal_of_job;
+use super::unresolved::UnresolvedNodes;
 use super::{NodeRefusal, PlacementRequest, score};
 use crate::model::allocation::Allocation;
 use crate::model::constraint::NodeProperty;
@@ -39,6 +40,7 @@ pub(super) struct ReplicaSpread<'s> {
     pub(super) group_node: Option<NodeName>,
     /// While the group runs nowhere: all of its jobs, which have to fit on the same node.
     group: Vec<(Arc<JobSpec>, ImageNeeds)>,
+    unresolved: UnresolvedNodes<'s>,
 }
 
 /// The number of replicas for each value of a subject.
@@ -135,6 +137,7 @@ impl<'s> ReplicaSpread<'s> {
             spread,
             limited,
             leaving: BTreeSet::new(),
+            unresolved: UnresolvedNodes::new(state, nodes, job, spec),
         };
         let live = prefetch(state.live_of(job));
         let replaced: BTreeSet<AllocId> = live
@@ -234,6 +237,9 @@ impl<'s> ReplicaSpread<'s> {
         }
         if let Some(avoided) = self.avoided.iter().find(|avoided| avoided.forbids(at)) {
             return Some(NodeRefusal::Constraint { rule: avoided.rule.to_string() });
+        }
+        if let Some(refusal) = self.unresolved.refusal(request, at, node) {
+            return Some(refusal);
         }
         let group = placement.together.as_ref()?;
         if self.homed.contains(&request.index) {

@@ -426,5 +426,7 @@ rules! {
         PortShares,
         /// A request that may only create is refused if its name exists.
         CreateOnly,
+        /// The state stores which proxies can't resolve the host name of a node.
+        UnresolvedNodes,
     }
 }

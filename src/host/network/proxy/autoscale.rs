@@ -69,7 +69,7 @@ impl Backend {
         let mut newest = meter.replicas.subscribe();
         let ready = newest.wait_for(|pool| pool.all().next().is_some());
         let Ok(Ok(pool)) = timeout(self.exposed.timeout.as_duration(), ready).await else {
-            return Err(ForwardError::NoReplica);
+            return Err(self.replicas.load().shortage());
         };
         // A backend that was replaced meanwhile gets no updates.
         self.replicas.compare_and_swap(&before, Arc::clone(&*pool));

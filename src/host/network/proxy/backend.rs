@@ -9,6 +9,7 @@ use arc_swap::ArcSwap;
 
 use super::connector::UpstreamTls;
 use super::counters::BackendCounters;
+use super::error::ForwardError;
 use super::replica::Replica;
 use super::request_buffer::BufferBudget;
 use super::rules::HttpRules;
@@ -29,9 +30,16 @@ pub(super) struct ReplicaPool {
     pub(super) canaries: Vec<Arc<Replica>>,
     /// The canaries' share of requests, in thousandths.
     pub(super) share: usize,
+    /// Whether a replica was left out because its node has no address.
+    pub(super) has_unresolved: bool,
 }
 
 impl ReplicaPool {
+    /// The error for a request that gets no replica.
+    pub(super) fn shortage(&self) -> ForwardError {
+        if self.has_unresolved { ForwardError::Unresolved } else { ForwardError::NoReplica }
+    }
+
     pub(super) fn all(&self) -> impl Iterator<Item = &Arc<Replica>> {
         self.stable.iter().chain(&self.canaries)
     }
@@ -248,7 +256,12 @@ mod tests {
         let exposed = ExposeSpec { balance, ..ExposeSpec::new(Mode::Http) };
         let backend = Backend::new(("default", "web", "http"), exposed, Arc::default());
         let all = |allocs: &[u64]| allocs.iter().map(|alloc| replica(*alloc)).collect();
-        let replicas = ReplicaPool { stable: all(usual), canaries: all(canaries), share };
+        let replicas = ReplicaPool {
+            stable: all(usual),
+            canaries: all(canaries),
+            share,
+            has_unresolved: false,
+        };
         backend.replicas.store(Arc::new(replicas));
         Arc::new(backend)
     }

@@ -191,11 +191,14 @@ impl ProxyRpcClient {
                     .await
                     .map_err(ServerLinkError::Report)
             };
-            if let Ok(Err(why)) = tokio::time::timeout(RPC_TIMEOUT, sending).await {
-                tracing::debug!(server, "can't report: {why}");
-            }
+            let reply = tokio::time::timeout(RPC_TIMEOUT, sending).await.ok()?;
+            let reply = reply.inspect_err(|why| tracing::debug!(server, "can't report: {why}"));
+            Some(reply.ok()?.into_inner().node_names)
         });
-        join_all(sending).await;
+        let replies = Vec::from_iter(join_all(sending).await.into_iter().flatten());
+        if !replies.is_empty() {
+            self.services.set_node_names(replies.into_iter().flatten().collect());
+        }
     }
 }
 

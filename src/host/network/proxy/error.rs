@@ -31,6 +31,8 @@ pub(super) enum ForwardError {
     Busy(u32),
     #[error("has no replica that is ready")]
     NoReplica,
+    #[error("runs on a node whose host name this proxy can't resolve; see: orch proxy status")]
+    Unresolved,
     #[error("did not answer: {0}")]
     Broken(String),
     #[error("did not process the request: {0}")]
@@ -77,9 +79,11 @@ impl ForwardError {
             Self::RateLimited { .. } => StatusCode::TOO_MANY_REQUESTS,
             Self::UnknownCoding => StatusCode::NOT_IMPLEMENTED,
             Self::Broken(_) | Self::Unprocessed(_) => StatusCode::BAD_GATEWAY,
-            Self::Busy(_) | Self::BuffersFull | Self::NoReplica | Self::AuthUnavailable(_) => {
-                StatusCode::SERVICE_UNAVAILABLE
-            }
+            Self::Busy(_)
+            | Self::BuffersFull
+            | Self::NoReplica
+            | Self::Unresolved
+            | Self::AuthUnavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
             Self::Timeout(_) => StatusCode::GATEWAY_TIMEOUT,
         }
     }

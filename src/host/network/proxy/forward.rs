@@ -276,7 +276,10 @@ impl Forwarding<'_> {
                 RetryAction::NextWithinBudget => backend.may_retry(),
             };
         }
-        Err(error)
+        Err(match error {
+            ForwardError::NoReplica => backend.replicas.load().shortage(),
+            error => error,
+        })
     }
 
     /// Whether the replica may attribute the connection of a request to its client.

@@ -160,11 +160,13 @@ fn set_replicas(known: &ServiceCatalog, backend: &Backend, others: &[&Backend]) 
     let all = others.iter().copied().filter_map(with_port).chain([(service, port)]);
     let mut usual = Vec::new();
     let mut canaries = Vec::new();
+    let mut has_unresolved = false;
     for (replica, port) in all.flat_map(|(of, port)| of.replicas.iter().map(move |one| (one, port)))
     {
         let published = replica.ports.iter().find(|(at, ..)| *at == port);
         let Some((_, number, host)) = published else { continue };
         let host = host.as_ref().unwrap_or(&replica.host);
+        has_unresolved |= known.is_unresolved(host);
         let Some(ip) = known.addresses(host).first().copied() else { continue };
         let address = SocketAddr::new(ip, *number);
         let same = |old: &&Arc<Replica>| old.alloc == replica.alloc && old.address == address;
@@ -174,7 +176,8 @@ fn set_replicas(known: &ServiceCatalog, backend: &Backend, others: &[&Backend]) 
             if replica.canary && service.canary_share > 0 { &mut canaries } else { &mut usual };
         group.push(old.unwrap_or_else(new));
     }
-    let now = ReplicaPool { stable: usual, canaries, share: usize::from(service.canary_share) };
+    let share = usize::from(service.canary_share);
+    let now = ReplicaPool { stable: usual, canaries, share, has_unresolved };
     backend.replicas.store(Arc::new(now));
     backend.release_held();
 }

@@ -59,7 +59,7 @@ async fn connect(
     }
     let connector = Connector { backend, timeout: shared.config.timeouts.connect, client };
     let mut failed = Vec::new();
-    let mut error = ForwardError::NoReplica;
+    let mut error = backend.replicas.load().shortage();
     loop {
         let now = shared.now();
         let replica = backend

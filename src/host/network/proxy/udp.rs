@@ -145,7 +145,7 @@ impl UdpPort<'_> {
             backend.try_acquire().zip(shared.connections.clone().try_acquire_owned().ok());
         let (permit, connection) = permits.ok_or(ForwardError::Busy(max))?;
         let context = PickContext { from, sticky_alloc: None, failed: &[], now: shared.now() };
-        let replica = backend.pick(context).ok_or(ForwardError::NoReplica)?;
+        let replica = backend.pick(context).ok_or_else(|| backend.replicas.load().shortage())?;
         let socket =
             connect(replica.address).map_err(|error| ForwardError::Broken(error.to_string()))?;
         // Many services never reply, so only a refusal counts against a replica.

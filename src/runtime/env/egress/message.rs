@@ -34,9 +34,8 @@ pub enum EgressError {
     OtherProject,
     /// The client's filter can't tell whether the address is one of the node with this host name.
     #[error(
-        "the host name {0} does not resolve here, so orch can't rule out that the address is a \
-         protected port of that node; add the name to DNS or /etc/hosts, or start the node's \
-         agent with an IP address in --address"
+        "the node {0} is known only by name, so orch can't rule out that the address is a \
+         protected port of that node; start the node's agent with an IP address in --address"
     )]
     UnresolvedNode(String),
     #[error("the answer has more than {0} bytes")]

@@ -71,10 +71,14 @@ pub(super) fn protected_addresses(state: &State, id: &JobId) -> Option<v1::Prote
                 task.options.addresses.get(&port.name).into_iter().chain(further)
             });
             // Every host has loopback addresses; the node's entry covers its own.
-            let own = own.filter(|ip| !ip.is_loopback()).map(ToString::to_string);
-            let hosts = own.chain([node.advertised_address().to_owned()]);
+            let own = own.copied().filter(|ip| !ip.is_loopback());
+            let hosts = own.chain(node.other_addresses()).map(|ip| ip.to_string());
+            let hosts = hosts.chain([node.advertised_address().to_owned()]);
+            // Not with a number such as 443, which calls to other hosts have too.
+            let (first, last) = node.port_range;
+            let everywhere = node.unaddressed_name().is_some() && (first..=last).contains(number);
             let number = u32::from(*number);
-            all.ports.extend(hosts.map(|host| v1::ProtectedPort { host, number }));
+            all.ports.extend(hosts.map(|host| v1::ProtectedPort { host, number, everywhere }));
         }
     }
     for (name, jobs) in networks {
@@ -87,8 +91,48 @@ pub(super) fn protected_addresses(state: &State, id: &JobId) -> Option<v1::Prote
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::Command;
+    use crate::model::node::{Node, NodeSpec};
+    use crate::state::{Command, Placement, Placements};
     use crate::tests::apply;
+
+    /// The protected addresses of a replica with this host port; `*` marks `everywhere`.
+    fn protected_on(address: &str, others: &str, port: u16) -> Vec<String> {
+        let file = format!(
+            "{{ job: web, image: a, replicas: 1, ports: {{ http: '{port}:80' }}, \
+             expose: {{ http: {{ host: a.example, allow: 10.0.0.0/8 }} }} }}"
+        );
+        let spec = orch_jobfile::read(&file, orch_jobfile::Format::Yaml).unwrap().remove(0);
+        let job = spec.id();
+        let mut node = Node::example("n1").spec;
+        node.address = address.into();
+        node.attributes.insert(NodeSpec::OTHER_IPS.into(), others.into());
+        let mut rows = Placements::default();
+        rows.push(Placement {
+            job: job.clone(),
+            version: 1,
+            index: 0,
+            node: node.name.clone(),
+            ports: vec![port],
+            gpus: Vec::new(),
+            previous: None,
+            step: None,
+        });
+        let mut state = State::default();
+        apply(&mut state, Command::RaiseFormat { format: 4 });
+        apply(&mut state, Command::RegisterNode { spec: node });
+        apply(&mut state, Command::SubmitJob { spec: spec.into(), if_version: None });
+        apply(&mut state, Command::Place(Box::new(rows)));
+        let text = |port: v1::ProtectedPort| port.host + if port.everywhere { "*" } else { "" };
+        protected_addresses(&state, &job).unwrap().ports.into_iter().map(text).collect()
+    }
+
+    #[test]
+    fn a_port_is_protected_at_all_addresses_that_its_node_may_have() {
+        let all = protected_on("192.0.2.1", "192.0.2.2,fd00::1", 25_000);
+        assert_eq!(all, ["192.0.2.2", "fd00::1", "192.0.2.1"]);
+        assert_eq!(protected_on("n1.example", "", 25_000), ["n1.example*"]);
+        assert_eq!(protected_on("n1.example", "", 443), ["n1.example"]);
+    }
 
     #[test]
     fn without_tokens_a_host_name_is_kept_from_the_stop_of_its_job_to_the_purge() {

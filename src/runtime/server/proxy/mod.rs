@@ -3,6 +3,7 @@
 pub(crate) mod access_log;
 pub mod acme;
 pub(crate) mod certificates;
+mod node_names;
 mod password_files;
 pub(crate) mod reach;
 pub(crate) mod reports;

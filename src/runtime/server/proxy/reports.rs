@@ -11,6 +11,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use super::access_log::AccessLogStreams;
+use super::node_names;
 use crate::checks::CheckCountStore;
 use crate::consensus::Consensus;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
@@ -26,7 +27,7 @@ use crate::state::{Command, Request, State};
 const LOST_AFTER: Duration = Duration::from_millis(PROXY_LOST_MS);
 const INTERVAL: Duration = Duration::from_secs(1);
 
-type LatestReports = BTreeMap<NodeName, ReceivedReport>;
+pub(super) type LatestReports = BTreeMap<NodeName, ReceivedReport>;
 
 #[derive(Debug, Clone)]
 pub(super) struct ReceivedReport {
@@ -113,7 +114,7 @@ impl ProxyReports {
     }
 
     /// What differs from the state. Silence only counts if this server `has_listened` long enough.
-    fn changes(&self, state: &State, has_listened: bool) -> Vec<ProxyChange> {
+    pub(super) fn changes(&self, state: &State, has_listened: bool) -> Vec<ProxyChange> {
         let table = state.proxies();
         let mut changes = Vec::new();
         for proxy in self.unreported(state) {
@@ -149,6 +150,7 @@ impl ProxyReports {
                 changes.insert(0, ProxyChange::Remove(left.name.clone()));
             }
         }
+        changes.extend(node_names::changes(state, &self.recent(), has_listened));
         changes
     }
 }

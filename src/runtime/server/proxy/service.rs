@@ -9,6 +9,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::access_log::AccessLogQueries;
 use super::certificates::{HostCertificates, Lists};
+use super::node_names::names_to_look_up;
 use super::reports::ProxyReports;
 use crate::agents::validate;
 use crate::auth::members::GrpcCaller;
@@ -119,7 +120,7 @@ impl v1::proxies_server::Proxies for ProxyService {
         let name: NodeName = proxy.parse().map_err(|error| invalid(&error))?;
         validate::own_node(caller.as_ref(), &name)?;
         self.reports.checks.put(proxy, rpc::unpack(&counts).map_err(|error| invalid(&error))?);
-        Ok(Response::new(v1::ProxyReportReply {}))
+        Ok(Response::new(v1::ProxyReportReply::default()))
     }
 
     async fn certify(
@@ -166,6 +167,8 @@ impl v1::proxies_server::Proxies for ProxyService {
             report.position = Some(self.consensus.views().borrow().state.last_event());
         }
         self.reports.put(name, report);
-        Ok(Response::new(v1::ProxyReportReply {}))
+        let state = self.consensus.views().borrow().state.clone();
+        let node_names = names_to_look_up(&state).into_iter().map(str::to_owned).collect();
+        Ok(Response::new(v1::ProxyReportReply { node_names }))
     }
 }

@@ -142,9 +142,10 @@ impl ForwardAuth {
         let mut answer = client.send(question).await.map_err(|error| match error {
             EgressError::Forbidden => unavailable("proxies don't call this address"),
             // Clients see this text, and the names of nodes are not theirs to know.
-            EgressError::UnresolvedNode(_) => {
-                unavailable("the host name of a node does not resolve; the proxy's log names it")
-            }
+            EgressError::UnresolvedNode(_) => unavailable(
+                "the port's number is protected on a node that is known only by name; start \
+                     all agents with an IP address in --address",
+            ),
             error => unavailable(error),
         })?;
         let body = answer.body(BODY_BYTES).await.map_err(unavailable)?;
@@ -201,6 +202,11 @@ impl ForwardAuth {
             ))
         });
         let address = address.ok_or_else(|| {
+            let service = known.service(project.as_str(), job.as_str());
+            let mut replicas = service.iter().flat_map(|service| &service.replicas);
+            if replicas.any(|replica| known.is_unresolved(&replica.host)) {
+                return unavailable(format!("{project}/{job} {}", ForwardError::Unresolved));
+            }
             unavailable(format!("no ready replica of {project}/{job} publishes the port"))
         })?;
         url.set_ip_host(address.ip())

@@ -1,0 +1,121 @@
+//! Scenarios of a node that is known only by name, which a proxy can't resolve.
+
+use super::*;
+use crate::jobfile::{self, Format};
+use crate::model::capability::Capabilities;
+use crate::state::proxies::ProxyChange;
+
+const EXPOSE: &str = "expose: { http: { host: web.example, group: edge } }";
+const ON_NAMED: &str = "placement: { require: ['node.name == named'] }";
+const NEAR_NAMED: &str = "placement: { prefer: [{ 'node.name == named': 100 }] }";
+
+fn name(text: &str) -> NodeName {
+    text.parse().unwrap()
+}
+
+fn web(job: &str, version: u32, keys: &[&str]) -> JobSpec {
+    let keys = keys.join(", ");
+    let file = format!(
+        "{{ job: {job}, image: 'a:{version}', replicas: 1, ports: {{ http: 80 }}, {keys} }}"
+    );
+    jobfile::read(&file, Format::Yaml).unwrap().remove(0)
+}
+
+impl Cluster {
+    /// With the node n0, and the proxies `edge` and `inner` for the groups of those names.
+    fn with_proxies() -> Self {
+        let mut cluster = Self::new(1);
+        cluster.apply(Command::RaiseFormat { format: 5 });
+        for proxy in ["edge", "inner"] {
+            let capabilities = Some(Capabilities::of_proxy());
+            cluster.apply(ProxyChange::Report(name(proxy), vec![proxy.parse().unwrap()]).into());
+            cluster.apply(ProxyChange::SetCapabilities(name(proxy), capabilities).into());
+        }
+        cluster
+    }
+
+    fn add_named_node(&mut self) {
+        let mut spec = Node::example("named").spec;
+        spec.address = "named.example".into();
+        self.apply(Command::RegisterNode { spec });
+    }
+
+    fn fail_lookups_of(&mut self, proxy: &str) {
+        let host = "named.example".to_owned();
+        let proxies = vec![name(proxy)];
+        self.apply(ProxyChange::SetUnresolved { node: name("named"), host, proxies }.into());
+    }
+
+    /// The nodes of a job's replicas, and their versions, a while after it was submitted.
+    fn deploy_on(&mut self, spec: JobSpec) -> String {
+        let job = spec.name.to_string();
+        self.submit(spec);
+        self.settled_places(&job)
+    }
+
+    fn settled_places(&mut self, job: &str) -> String {
+        self.settle();
+        self.live_through(Millis::from_secs(60));
+        let running = self.running(job).into_iter();
+        Vec::from_iter(running.map(|alloc| format!("{} v{}", alloc.node, alloc.version))).join(", ")
+    }
+}
+
+#[test]
+fn no_update_moves_a_replica_to_a_node_before_its_proxies_have_an_address() {
+    let blue_green = "strategy: blue-green, promote: 1s, keep_old: 0s";
+    for update in ["order: start-first", "order: stop-first", blue_green] {
+        let update = format!("update: {{ {update} }}");
+        let mut cluster = Cluster::with_proxies();
+        assert_eq!(cluster.deploy_on(web("web", 1, &[EXPOSE, &update])), "n0 v1");
+        cluster.add_named_node();
+        assert_eq!(
+            cluster.deploy_on(web("web", 2, &[EXPOSE, &update, ON_NAMED])),
+            "n0 v1",
+            "{update}"
+        );
+        cluster.fail_lookups_of("edge");
+        assert_eq!(cluster.settled_places("web"), "n0 v1", "{update}");
+        assert!(
+            cluster.waits("web").contains("no address at proxy edge"),
+            "{}",
+            cluster.waits("web")
+        );
+        cluster.fail_lookups_of("inner");
+        assert_eq!(cluster.settled_places("web"), "named v2", "{update}");
+    }
+}
+
+#[test]
+fn new_replicas_and_drains_avoid_the_node_unless_no_proxy_calls_the_job() {
+    let mut cluster = Cluster::with_proxies();
+    cluster.add_named_node();
+    cluster.fail_lookups_of("edge");
+    assert_eq!(cluster.deploy_on(web("plain", 1, &[NEAR_NAMED])), "named v1");
+    assert_eq!(cluster.deploy_on(web("web", 1, &[EXPOSE, NEAR_NAMED])), "n0 v1");
+
+    assert_eq!(
+        cluster.deploy_on(web("auth", 1, &["placement: { require: ['node.name == n0'] }"])),
+        "n0 v1"
+    );
+    let route = "expose: { http: { host: a.example, group: edge, \
+                 auth: { forward: 'http://auth.default.orch/' } } }";
+    cluster.deploy_on(web("guarded", 1, &[route]));
+    assert_eq!(cluster.deploy_on(web("auth", 2, &[ON_NAMED])), "n0 v1");
+
+    cluster.apply(Command::DrainNode { node: name("n0"), deadline: None });
+    assert_eq!(cluster.settled_places("web"), "n0 v1");
+}
+
+#[test]
+fn the_node_stays_open_for_what_has_no_other_or_is_on_it() {
+    let mut cluster = Cluster::with_proxies();
+    cluster.add_named_node();
+    cluster.fail_lookups_of("edge");
+    assert_eq!(cluster.deploy_on(web("web", 1, &[EXPOSE, ON_NAMED])), "named v1");
+    assert_eq!(cluster.deploy_on(web("web", 2, &[EXPOSE, NEAR_NAMED])), "named v2");
+
+    cluster.apply(ProxyChange::SetState(name("edge"), NodeState::Lost).into());
+    let other = EXPOSE.replace("web", "other");
+    assert_eq!(cluster.deploy_on(web("other", 1, &[&other, NEAR_NAMED])), "named v1");
+}
