@@ -20,6 +20,9 @@ use crate::model::node::NodeSpec;
 
 /// `RTMGRP_IPV4_IFADDR` and `RTMGRP_IPV6_IFADDR`.
 const ADDRESS_GROUPS: u32 = 0x10 | 0x100;
+/// The beginnings of the names of bridges for containers and virtual machines.
+const CONTAINER_DEVICES: [&str; 9] =
+    ["docker", "podman", "cni", "kube-", "orch-", "orch6", "virbr", "lxcbr", "lxdbr"];
 /// The minimum time between two readings: each container that starts adds a link-local address.
 const READ_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -63,7 +66,7 @@ async fn follow(
 fn is_for_containers(device: &str) -> bool {
     let is_network_id = |id: &str| id.len() == 12 && id.bytes().all(|it| it.is_ascii_hexdigit());
     device.strip_prefix("br-").is_some_and(is_network_id)
-        || ["docker", "podman", "cni", "kube-"].iter().any(|prefix| device.starts_with(prefix))
+        || CONTAINER_DEVICES.iter().any(|prefix| device.starts_with(prefix))
 }
 
 fn read() -> io::Result<BTreeSet<IpAddr>> {

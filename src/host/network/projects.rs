@@ -8,7 +8,7 @@ use std::sync::Arc;
 use crate::env::egress::{AddressFilter, EgressError};
 use crate::model::name::JobId;
 use crate::net::own_addresses;
-use crate::rpc::v1;
+use crate::rpc::v1::{self, PortScope};
 use crate::services::{ServiceCatalog, Services};
 
 impl ServiceCatalog {
@@ -56,10 +56,13 @@ impl ServiceCatalog {
     }
 
     /// Whether an address leads to a node, whose published ports are open at all its addresses.
-    fn leads_to(&self, ip: IpAddr, host: &str) -> bool {
-        let node = self.addresses(host);
+    fn leads_to(&self, ip: IpAddr, port: &v1::ProtectedPort) -> bool {
+        let node = self.addresses(&port.host);
         if node.contains(&ip) {
             return true;
+        }
+        if port.scope() == PortScope::Address {
+            return false;
         }
         let own = own_addresses();
         (ip.is_loopback() || own.contains(&ip)) && node.iter().any(|at| own.contains(at))
@@ -96,10 +99,10 @@ impl Services {
                     return Err(EgressError::OtherProject);
                 }
                 for port in protected.ports.iter().filter(|it| it.number == u32::from(to.port())) {
-                    if known.leads_to(ip, &port.host) {
+                    if known.leads_to(ip, port) {
                         return Err(EgressError::OtherProject);
                     }
-                    if port.everywhere || known.is_unresolved(&port.host) {
+                    if port.scope() == PortScope::Everywhere || known.is_unresolved(&port.host) {
                         outcome = Err(EgressError::UnresolvedNode(port.host.clone()));
                     }
                 }
@@ -116,12 +119,27 @@ mod tests {
     use super::*;
 
     fn port_8000(host: &str) -> v1::ProtectedPort {
-        v1::ProtectedPort { host: host.into(), number: 8000, everywhere: false }
+        v1::ProtectedPort { host: host.into(), number: 8000, ..Default::default() }
+    }
+
+    #[test]
+    fn a_further_address_that_this_host_has_too_does_not_close_its_others() {
+        for (scope, is_open) in [(PortScope::Host, false), (PortScope::Address, true)] {
+            let ports = vec![v1::ProtectedPort { scope: scope.into(), ..port_8000("127.0.0.1") }];
+            let protected = Some(v1::ProtectedAddresses { ports, ..Default::default() });
+            let db = v1::Service { project: "bank".into(), protected, ..Default::default() };
+            let services = Services::default();
+            services.apply(v1::Services { services: vec![db], ..Default::default() });
+            let filter = services.filter_for("blog", "web", None);
+            assert!(filter.check("127.0.0.1:8000".parse().unwrap()).is_err());
+            assert_eq!(filter.check("127.0.0.2:8000".parse().unwrap()).is_ok(), is_open);
+        }
     }
 
     #[test]
     fn a_port_can_be_closed_at_the_addresses_that_its_host_gets_later() {
-        let ports = vec![v1::ProtectedPort { everywhere: true, ..port_8000("n1") }];
+        let ports =
+            vec![v1::ProtectedPort { scope: PortScope::Everywhere.into(), ..port_8000("n1") }];
         let protected = Some(v1::ProtectedAddresses { ports, ..Default::default() });
         let db = v1::Service { project: "bank".into(), protected, ..Default::default() };
         let services = Services::default();

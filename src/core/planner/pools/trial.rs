@@ -51,7 +51,9 @@ fn expected_node(spec: &PoolSpec, status: &PoolStatus, name: &NodeName) -> NodeS
         ..Node::example("n").spec
     });
     node.attributes.insert("hostname".to_owned(), name.to_string());
-    node.attributes.remove(NodeSpec::IP);
+    // Its agent will report an address, so that no proxy has to resolve its name.
+    node.attributes.insert(NodeSpec::IP.to_owned(), "0.0.0.0".to_owned());
+    node.attributes.remove(NodeSpec::OTHER_IPS);
     NodeSpec { name: name.clone(), address: name.to_string(), ..node }
 }
 

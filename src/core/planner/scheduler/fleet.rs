@@ -183,6 +183,9 @@ impl<'s> Fleet<'s> {
         }
         let left = request.replaced().and_then(|alloc| job.spread.remove(&self.view.nodes, alloc));
         self.changes.extend(left);
+        // A node that has refused earlier replicas may be open for this one.
+        let own = request.previous.filter(|alloc| job.spread.unresolved.is_closed(&alloc.node));
+        self.changes.extend(own.and_then(|alloc| self.view.nodes.find(&alloc.node)));
         if left.is_some()
             && let Some(ranking) = job.searches.ranking.as_mut()
         {

@@ -24,7 +24,7 @@ pub(super) struct NodeTable {
     /// A hash table with linear probing, at most half full.
     by_name: Vec<Option<(NodeName, NodeIndex)>>,
     /// The nodes that are known only by name.
-    pub(super) unaddressed: Vec<NodeIndex>,
+    pub(super) unaddressed: Vec<Arc<Node>>,
     domains: BTreeMap<NodeProperty, Domains>,
     presence: BTreeMap<JobId, Arc<[JobPresence]>>,
 }
@@ -77,7 +77,7 @@ impl NodeTable {
             let bucket = table.bucket(&node.name);
             table.by_name[bucket] = Some((node.name.clone(), at));
             if node.unaddressed_name().is_some() {
-                table.unaddressed.push(at);
+                table.unaddressed.push(node.clone());
             }
         }
         Self { nodes, ..table }

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::gpus::tightest_devices;
+use super::unresolved::UnresolvedNodes;
 use super::{refusal, score};
 use crate::limits::REBALANCE_MOVES_MAX;
 use crate::model::allocation::{Allocation, StopReason};
@@ -158,6 +159,9 @@ impl<'s> JobReplicas<'s> {
         }
         let mut sites: Vec<CandidateNode<'s>> = Vec::new();
         let avoided = state.avoided_nodes(id);
+        let unaddressed = state.nodes().filter(|node| node.unaddressed_name().is_some());
+        let unresolved =
+            UnresolvedNodes::new(state, &Vec::from_iter(unaddressed.cloned()), id, spec);
         let mut site_of = BTreeMap::new();
         for node in state.nodes() {
             if refusal::static_job_refusal(state, spec, node).is_some() {
@@ -166,7 +170,7 @@ impl<'s> JobReplicas<'s> {
             let values = spec.placement.spread.iter().map(|subject| subject.of(node)).collect();
             let preference = (score::preference(spec, node) * 1000.0).round() as i64;
             site_of.insert(&node.name, sites.len());
-            let is_avoided = avoided.conflict(node).is_some();
+            let is_avoided = avoided.conflict(node).is_some() || unresolved.is_closed(&node.name);
             sites.push(CandidateNode { node, values, preference, members: 0, is_avoided });
         }
         let mut members = Vec::new();

@@ -140,6 +140,9 @@ impl<'s> PlacementRequest<'s> {
         let successor = self.replaced().is_some() && is_limited;
         let anywhere =
             self.node.is_none() && state.data_node(self.id, self.spec, self.index) == Ok(None);
-        anywhere && self.avoid().is_none() && !successor
+        // Such a node may be closed for the others.
+        let node = self.previous.and_then(|previous| state.node(&previous.node));
+        let is_on_named = node.is_some_and(|node| node.unaddressed_name().is_some());
+        anywhere && self.avoid().is_none() && !successor && !is_on_named
     }
 }

@@ -40,7 +40,7 @@ pub(super) struct ReplicaSpread<'s> {
     pub(super) group_node: Option<NodeName>,
     /// While the group runs nowhere: all of its jobs, which have to fit on the same node.
     group: Vec<(Arc<JobSpec>, ImageNeeds)>,
-    unresolved: UnresolvedNodes<'s>,
+    pub(super) unresolved: UnresolvedNodes<'s>,
 }
 
 /// The number of replicas for each value of a subject.
@@ -137,7 +137,7 @@ impl<'s> ReplicaSpread<'s> {
             spread,
             limited,
             leaving: BTreeSet::new(),
-            unresolved: UnresolvedNodes::new(state, nodes, job, spec),
+            unresolved: UnresolvedNodes::new(state, &nodes.unaddressed, job, spec),
         };
         let live = prefetch(state.live_of(job));
         let replaced: BTreeSet<AllocId> = live
@@ -238,7 +238,7 @@ impl<'s> ReplicaSpread<'s> {
         if let Some(avoided) = self.avoided.iter().find(|avoided| avoided.forbids(at)) {
             return Some(NodeRefusal::Constraint { rule: avoided.rule.to_string() });
         }
-        if let Some(refusal) = self.unresolved.refusal(request, at, node) {
+        if let Some(refusal) = self.unresolved.refusal(request, &node.name) {
             return Some(refusal);
         }
         let group = placement.together.as_ref()?;

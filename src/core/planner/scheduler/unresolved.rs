@@ -6,8 +6,8 @@
 
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use super::node_table::{NodeIndex, NodeTable};
 use super::{NodeRefusal, PlacementRequest, refusal_when_empty};
 use crate::model::expose::ExposeSpec;
 use crate::model::job::{JobKind, JobSpec};
@@ -20,7 +20,7 @@ use crate::state::State;
 pub(super) struct UnresolvedNodes<'s> {
     state: &'s State,
     /// Each with a proxy that has no address for it.
-    closed: BTreeMap<NodeIndex, &'s NodeName>,
+    closed: BTreeMap<NodeName, &'s NodeName>,
 }
 
 /// The routes for which a job is the service of `auth.forward`.
@@ -35,9 +35,15 @@ fn authenticated_routes<'s>(state: &'s State, id: &JobId) -> Vec<&'s ExposeSpec>
 }
 
 impl<'s> UnresolvedNodes<'s> {
-    pub(super) fn new(state: &'s State, nodes: &NodeTable, id: &JobId, spec: &JobSpec) -> Self {
+    /// `unaddressed` are all nodes that are known only by name.
+    pub(super) fn new(
+        state: &'s State,
+        unaddressed: &[Arc<Node>],
+        id: &JobId,
+        spec: &JobSpec,
+    ) -> Self {
         let mut closed = BTreeMap::new();
-        if nodes.unaddressed.is_empty()
+        if unaddressed.is_empty()
             || !matches!(spec.kind, JobKind::Service { .. })
             || spec.ports().all(|port| spec.is_cluster_port(port))
         {
@@ -45,52 +51,56 @@ impl<'s> UnresolvedNodes<'s> {
         }
         let authenticated = LazyCell::new(|| authenticated_routes(state, id));
         // Proxies without capabilities are of releases that don't report their lookups.
-        let calls_job = |proxy: &&ProxyRecord| {
+        let calls_job = |proxy: &&Arc<ProxyRecord>| {
             proxy.state == NodeState::Ready
                 && proxy.capabilities.is_some()
                 && (proxy.serves(spec)
                     || authenticated.iter().any(|route| route.is_served_by(&proxy.groups)))
         };
-        let first_caller =
-            LazyCell::new(|| state.proxies().all().map(AsRef::as_ref).find(calls_job));
-        for &at in &nodes.unaddressed {
-            let proxy = match &nodes[at].unresolved_by {
+        let first_caller = LazyCell::new(|| state.proxies().all().find(calls_job));
+        for node in unaddressed {
+            let proxy = match &node.unresolved_by {
                 Some(names) => {
-                    let records = names.iter().filter_map(|name| state.proxies().get(name));
-                    records.map(AsRef::as_ref).find(calls_job)
+                    names.iter().filter_map(|name| state.proxies().get(name)).find(calls_job)
                 }
                 None => *first_caller,
             };
-            closed.extend(proxy.map(|proxy| (at, &proxy.name)));
+            closed.extend(proxy.map(|proxy| (node.name.clone(), &proxy.name)));
         }
-        if !closed.is_empty() {
-            let is_open = |at: NodeIndex| !closed.contains_key(&at);
-            let runs_elsewhere = state
-                .live_of(id)
-                .any(|alloc| alloc.available() && nodes.find(&alloc.node).is_some_and(is_open));
-            let follows_others =
-                !spec.placement.with.is_empty() || spec.placement.together.is_some();
-            let is_alternative = |(at, node): (NodeIndex, &Node)| {
-                is_open(at)
+        let mut nodes = Self { state, closed };
+        if !nodes.closed.is_empty() && !nodes.leave_a_choice(id, spec) {
+            nodes.closed.clear();
+        }
+        nodes
+    }
+
+    /// Whether the job runs on an open node, or could.
+    fn leave_a_choice(&self, id: &JobId, spec: &JobSpec) -> bool {
+        let state = self.state;
+        if state.live_of(id).any(|alloc| alloc.available() && !self.is_closed(&alloc.node)) {
+            return true;
+        }
+        let follows_others = !spec.placement.with.is_empty() || spec.placement.together.is_some();
+        !follows_others
+            && state.nodes().any(|node| {
+                !self.is_closed(&node.name)
                     && node.is_schedulable()
                     && refusal_when_empty(state, spec, node).is_none()
-            };
-            if !runs_elsewhere && (follows_others || !nodes.iter().any(is_alternative)) {
-                closed.clear();
-            }
-        }
-        Self { state, closed }
+            })
+    }
+
+    pub(super) fn is_closed(&self, node: &NodeName) -> bool {
+        self.closed.contains_key(node)
     }
 
     pub(super) fn refusal(
         &self,
         request: &PlacementRequest<'_>,
-        at: NodeIndex,
-        node: &Node,
+        node: &NodeName,
     ) -> Option<NodeRefusal> {
-        let proxy = *self.closed.get(&at)?;
+        let proxy = *self.closed.get(node)?;
         let previous = request.previous.map(|previous| &previous.node);
         let own = [previous, request.home(self.state), request.volume_node(self.state)];
-        (!own.contains(&Some(&node.name))).then(|| NodeRefusal::Unresolved { proxy: proxy.clone() })
+        (!own.contains(&Some(node))).then(|| NodeRefusal::Unresolved { proxy: proxy.clone() })
     }
 }

@@ -58,6 +58,17 @@ fn a_pool_grows_from_zero_and_counts_booting_nodes() {
 }
 
 #[test]
+fn a_pool_grows_for_a_service_of_a_proxy() {
+    let mut cluster = with_pool(0, &["a"]);
+    cluster.add_proxy("edge");
+    cluster.submit(from_yaml(
+        "{ job: a, image: a, replicas: 2, resources: { cpu: 3 }, ports: { http: 80 }, \
+         expose: { http: { host: a.example, group: edge } } }",
+    ));
+    assert_eq!(pool_after(&mut cluster, 30).status.wanted(), 2);
+}
+
+#[test]
 fn a_pool_grows_for_a_gang_that_needs_several_nodes() {
     let mut cluster = with_pool(0, &["a"]);
     cluster.submit(from_yaml(

@@ -26,12 +26,16 @@ impl Cluster {
     fn with_proxies() -> Self {
         let mut cluster = Self::new(1);
         cluster.apply(Command::RaiseFormat { format: 5 });
-        for proxy in ["edge", "inner"] {
-            let capabilities = Some(Capabilities::of_proxy());
-            cluster.apply(ProxyChange::Report(name(proxy), vec![proxy.parse().unwrap()]).into());
-            cluster.apply(ProxyChange::SetCapabilities(name(proxy), capabilities).into());
-        }
+        cluster.add_proxy("edge");
+        cluster.add_proxy("inner");
         cluster
+    }
+
+    /// One for the group of its name.
+    pub(super) fn add_proxy(&mut self, proxy: &str) {
+        let capabilities = Some(Capabilities::of_proxy());
+        self.apply(ProxyChange::Report(name(proxy), vec![proxy.parse().unwrap()]).into());
+        self.apply(ProxyChange::SetCapabilities(name(proxy), capabilities).into());
     }
 
     fn add_named_node(&mut self) {
@@ -118,4 +122,31 @@ fn the_node_stays_open_for_what_has_no_other_or_is_on_it() {
     cluster.apply(ProxyChange::SetState(name("edge"), NodeState::Lost).into());
     let other = EXPOSE.replace("web", "other");
     assert_eq!(cluster.deploy_on(web("other", 1, &[&other, NEAR_NAMED])), "named v1");
+}
+
+#[test]
+fn no_replica_is_rebalanced_to_the_node() {
+    let mut cluster = Cluster::with_proxies();
+    cluster
+        .deploy_on(JobSpec { kind: JobKind::Service { replicas: 2 }, ..web("web", 1, &[EXPOSE]) });
+    cluster.live_through(Millis::from_secs(3600));
+    cluster.add_named_node();
+    for (proxy, moves) in [("edge", 0), ("inner", 1)] {
+        cluster.fail_lookups_of(proxy);
+        assert_eq!(rebalance::propose(&cluster.state, cluster.now, 10).len(), moves);
+    }
+}
+
+#[test]
+fn a_replica_on_the_node_is_updated_while_another_finds_no_place() {
+    let mut cluster = Cluster::with_proxies();
+    let keys = [EXPOSE, "update: { order: stop-first }", "resources: { cpu: 1 }"];
+    let two = |spec| JobSpec { kind: JobKind::Service { replicas: 2 }, ..spec };
+    assert_eq!(cluster.deploy_on(web("web", 1, &keys)), "n0 v1");
+    cluster.add_named_node();
+    cluster.fail_lookups_of("inner");
+    cluster.deploy_on(two(web("web", 1, &keys)));
+    cluster.fail_lookups_of("edge");
+    let places = cluster.deploy_on(two(web("web", 2, &[keys[0], keys[1], keys[2], ON_NAMED])));
+    assert_eq!(places, "n0 v1, named v3");
 }

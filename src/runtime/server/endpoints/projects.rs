@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::model::job::Protocol;
 use crate::model::name::{JobId, ProjectName};
 use crate::model::ownership::NameKind;
-use crate::rpc::v1;
+use crate::rpc::v1::{self, PortScope};
 use crate::state::{Event, State};
 
 /// The host names that a project owns, whether or not they have a route. Where names have no
@@ -72,13 +72,19 @@ pub(super) fn protected_addresses(state: &State, id: &JobId) -> Option<v1::Prote
             });
             // Every host has loopback addresses; the node's entry covers its own.
             let own = own.copied().filter(|ip| !ip.is_loopback());
-            let hosts = own.chain(node.other_addresses()).map(|ip| ip.to_string());
-            let hosts = hosts.chain([node.advertised_address().to_owned()]);
+            let addresses = own.chain(node.other_addresses());
+            let addresses = addresses.map(|ip| (ip.to_string(), PortScope::Address));
             // Not with a number such as 443, which calls to other hosts have too.
             let (first, last) = node.port_range;
-            let everywhere = node.unaddressed_name().is_some() && (first..=last).contains(number);
-            let number = u32::from(*number);
-            all.ports.extend(hosts.map(|host| v1::ProtectedPort { host, number, everywhere }));
+            let scope = if node.unaddressed_name().is_some() && (first..=last).contains(number) {
+                PortScope::Everywhere
+            } else {
+                PortScope::Host
+            };
+            for (host, scope) in addresses.chain([(node.advertised_address().to_owned(), scope)]) {
+                let number = u32::from(*number);
+                all.ports.push(v1::ProtectedPort { host, number, scope: scope.into() });
+            }
         }
     }
     for (name, jobs) in networks {
@@ -95,7 +101,7 @@ mod tests {
     use crate::state::{Command, Placement, Placements};
     use crate::tests::apply;
 
-    /// The protected addresses of a replica with this host port; `*` marks `everywhere`.
+    /// The protected addresses of a replica with this host port, and their scopes.
     fn protected_on(address: &str, others: &str, port: u16) -> Vec<String> {
         let file = format!(
             "{{ job: web, image: a, replicas: 1, ports: {{ http: '{port}:80' }}, \
@@ -122,16 +128,16 @@ mod tests {
         apply(&mut state, Command::RegisterNode { spec: node });
         apply(&mut state, Command::SubmitJob { spec: spec.into(), if_version: None });
         apply(&mut state, Command::Place(Box::new(rows)));
-        let text = |port: v1::ProtectedPort| port.host + if port.everywhere { "*" } else { "" };
+        let text = |port: v1::ProtectedPort| format!("{} {:?}", port.host, port.scope());
         protected_addresses(&state, &job).unwrap().ports.into_iter().map(text).collect()
     }
 
     #[test]
     fn a_port_is_protected_at_all_addresses_that_its_node_may_have() {
         let all = protected_on("192.0.2.1", "192.0.2.2,fd00::1", 25_000);
-        assert_eq!(all, ["192.0.2.2", "fd00::1", "192.0.2.1"]);
-        assert_eq!(protected_on("n1.example", "", 25_000), ["n1.example*"]);
-        assert_eq!(protected_on("n1.example", "", 443), ["n1.example"]);
+        assert_eq!(all, ["192.0.2.2 Address", "fd00::1 Address", "192.0.2.1 Host"]);
+        assert_eq!(protected_on("n1.example", "", 25_000), ["n1.example Everywhere"]);
+        assert_eq!(protected_on("n1.example", "", 443), ["n1.example Host"]);
     }
 
     #[test]
