@@ -8,7 +8,7 @@ use super::capability::{Capabilities, Capability};
 use super::engine::EngineFeature;
 use super::fetch::MESOS_SANDBOX;
 use super::job::{HealthCheck, LegacyEnvironment, TaskSpec, VolumeSource};
-use super::name::NodeName;
+use super::name::{GroupName, NodeName};
 use super::pushed_image::platform_of_arch;
 use super::reason::Reason;
 use super::resources::Resources;
@@ -58,6 +58,8 @@ impl NodeSpec {
     pub const IP: &str = "ip";
     /// The attribute with the other addresses of the node's interfaces, separated by commas.
     pub const OTHER_IPS: &str = "ip.others";
+    /// The last entry of [`Self::OTHER_IPS`] if not all addresses fit.
+    pub const MORE_IPS: &str = "more";
     /// The attribute from which [`Capability::TaskOptions`] is derived. Agents still send it, for
     /// clusters below format 5.
     pub const OPTIONS: &str = "task.options";
@@ -96,6 +98,13 @@ impl NodeSpec {
     pub fn other_addresses(&self) -> impl Iterator<Item = std::net::IpAddr> {
         let all = self.attributes.get(Self::OTHER_IPS).into_iter().flat_map(|all| all.split(','));
         all.filter_map(|address| address.parse().ok())
+    }
+
+    /// Whether the node is known to have addresses that the cluster does not know, or may get one
+    /// unnoticed.
+    pub fn has_unknown_addresses(&self) -> bool {
+        self.unaddressed_name().is_some()
+            || self.attributes.get(Self::OTHER_IPS).is_some_and(|all| all.ends_with(Self::MORE_IPS))
     }
 
     /// The platform of the images that its agent loads, for example `linux/amd64`.
@@ -240,9 +249,17 @@ pub struct Node {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault: Option<NodeFault>,
     /// For a node with an [`unaddressed_name`](NodeSpec::unaddressed_name): the proxies that can't
-    /// resolve it, one for each set of groups. None until the proxies have tried.
+    /// resolve it, one for each set of groups. None until the leader has asked them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub unresolved_by: Option<Vec<NodeName>>,
+    pub unresolved_by: Option<Vec<UnresolvingProxy>>,
+}
+
+/// A proxy that has no address for a node. It has its groups, since the record of a proxy may be
+/// removed during a restart.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnresolvingProxy {
+    pub name: NodeName,
+    pub groups: Vec<GroupName>,
 }
 
 /// A condition of a host under which it gets no new work.

@@ -1,6 +1,6 @@
 //! A proxy's settings and status report.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -127,9 +127,10 @@ pub struct ProxyStatus {
     /// The jobs with a replica whose node's host name the proxy can't resolve, each with that name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unresolved: Vec<(JobId, String)>,
-    /// The host names that servers have asked the proxy to look up, and that it has an address for.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub resolved: BTreeSet<String>,
+    /// For the host names that servers have asked for, and that the proxy has looked up: whether it
+    /// has an address.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub lookups: BTreeMap<String, bool>,
 }
 
 impl ProxyStatus {

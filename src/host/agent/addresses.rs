@@ -93,18 +93,16 @@ fn set_attribute(spec: &mut NodeSpec, found: &BTreeSet<IpAddr>) -> bool {
     let others = found.iter().filter(|ip| Some(**ip) != advertised).map(IpAddr::to_string);
     let mut text = Vec::from_iter(others).join(",");
     let before = spec.attributes.remove(NodeSpec::OTHER_IPS).unwrap_or_default();
-    let room = if spec.attributes.len() < NODE_ATTRIBUTES_MAX { NODE_TEXT_CHARS_MAX } else { 0 };
-    let is_cut = text.len() > room;
-    if is_cut {
-        text.truncate(text[..=room].rfind(',').unwrap_or_default());
+    if text.len() > NODE_TEXT_CHARS_MAX {
+        let fitting = &text[..NODE_TEXT_CHARS_MAX - NodeSpec::MORE_IPS.len()];
+        text.truncate(fitting.rfind(',').map_or(0, |last| last + 1));
+        text += NodeSpec::MORE_IPS;
+    }
+    // Servers would refuse the node.
+    if spec.attributes.len() >= NODE_ATTRIBUTES_MAX {
+        text.clear();
     }
     let has_changed = text != before;
-    if is_cut && has_changed {
-        tracing::warn!(
-            "this host has too many addresses to report all; at the others, only a firewall keeps \
-             other projects from protected ports"
-        );
-    }
     if !text.is_empty() {
         spec.attributes.insert(NodeSpec::OTHER_IPS.to_owned(), text);
     }
@@ -129,6 +127,7 @@ mod tests {
         assert!(set_attribute(&mut spec, &first(200)));
         assert!(spec.attributes[NodeSpec::OTHER_IPS].len() <= NODE_TEXT_CHARS_MAX);
         assert_eq!(spec.other_addresses().last(), Some([192, 0, 2, 94].into()));
+        assert!(spec.has_unknown_addresses());
 
         assert!(set_attribute(&mut spec, &first(1)));
         assert!(!spec.attributes.contains_key(NodeSpec::OTHER_IPS));

@@ -2,14 +2,14 @@
 //! to what belongs to another.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use crate::env::egress::{AddressFilter, EgressError};
 use crate::model::name::JobId;
 use crate::net::own_addresses;
 use crate::rpc::v1::{self, PortScope};
-use crate::services::{ServiceCatalog, Services};
+use crate::services::{CatalogPort, Service, ServiceCatalog, Services, is_host_name};
 
 impl ServiceCatalog {
     /// Whether a host name, or else its wildcard, is kept for others. `host` is normalized.
@@ -53,6 +53,27 @@ impl ServiceCatalog {
             list.allow.iter().any(|job| job == caller)
                 && networks.iter().any(|own| own.network == list.network)
         })
+    }
+
+    /// The address of a replica's port. There is none if its node's name has the address of another
+    /// job's protected port, as when a second node has taken over the address since the lookup.
+    pub(crate) fn replica_address(
+        &self,
+        service: &Arc<Service>,
+        host: &str,
+        port: &CatalogPort,
+        number: u16,
+    ) -> Option<SocketAddr> {
+        let ip = *self.addresses(host).first()?;
+        if is_host_name(host) && !port.udp {
+            let others = self.all_services().filter(|(.., other)| !Arc::ptr_eq(other, service));
+            let protected = others.filter_map(|(.., other)| other.protected.as_ref());
+            let mut ports = protected.flat_map(|all| &all.ports);
+            if ports.any(|it| it.number == u32::from(number) && it.host.parse() == Ok(ip)) {
+                return None;
+            }
+        }
+        Some(SocketAddr::new(ip, number))
     }
 
     /// Whether an address leads to a node, whose published ports are open at all its addresses.
@@ -114,7 +135,7 @@ impl Services {
 
 #[cfg(test)]
 mod tests {
-    use std::net::{Ipv4Addr, SocketAddr};
+    use std::net::Ipv4Addr;
 
     use super::*;
 
@@ -134,6 +155,26 @@ mod tests {
             assert!(filter.check("127.0.0.1:8000".parse().unwrap()).is_err());
             assert_eq!(filter.check("127.0.0.2:8000".parse().unwrap()).is_ok(), is_open);
         }
+    }
+
+    #[test]
+    fn an_outdated_address_of_a_name_leads_to_no_protected_port() {
+        let ports = vec![port_8000("203.0.113.7")];
+        let protected = Some(v1::ProtectedAddresses { ports, ..Default::default() });
+        let db = v1::Service { project: "bank".into(), protected, ..Default::default() };
+        let web = v1::Service { project: "blog".into(), ..Default::default() };
+        let services = Services::default();
+        services.apply(v1::Services { services: vec![db, web], ..Default::default() });
+        services.put_addresses("n1".into(), vec![Ipv4Addr::new(203, 0, 113, 7).into()]);
+        let known = services.read();
+        let port = CatalogPort { name: "http".into(), udp: false };
+        let has_address = |project, number| {
+            known
+                .replica_address(known.service(project, "").unwrap(), "n1", &port, number)
+                .is_some()
+        };
+        assert!(!has_address("blog", 8000));
+        assert!(has_address("blog", 8001) && has_address("bank", 8000));
     }
 
     #[test]

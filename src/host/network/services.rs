@@ -215,7 +215,7 @@ impl ServiceCatalog {
     }
 }
 
-fn is_host_name(host: &str) -> bool {
+pub(crate) fn is_host_name(host: &str) -> bool {
     !host.is_empty() && host.parse::<IpAddr>().is_err()
 }
 
@@ -358,6 +358,9 @@ impl Services {
         let is_exposed = |one: &v1::Service| !one.exposed.is_empty() || !one.restricted.is_empty();
         let affects_proxies = changed.all || message.services.iter().any(is_exposed);
         let mut known = self.known.write();
+        // A protected port may show that the address of a name is outdated.
+        let mut protected = message.services.iter().filter_map(|one| one.protected.as_ref());
+        changed.all |= !known.node_names.is_empty() && protected.any(|all| !all.ports.is_empty());
         let into = list.as_mut().unwrap_or(&mut *known);
         message.services.into_iter().for_each(|service| into.put(service));
         into.put_hosts(message.hosts);
@@ -456,10 +459,11 @@ impl Services {
         known.node_names = names;
     }
 
-    /// Those of these names that have an address.
-    pub fn resolved_node_names(&self) -> BTreeSet<String> {
+    /// For those of these names that were looked up: whether they have an address.
+    pub fn node_lookups(&self) -> BTreeMap<String, bool> {
         let known = self.read();
-        known.node_names.iter().filter(|name| !known.is_unresolved(name)).cloned().collect()
+        let tried = known.node_names.iter().filter(|name| !known.needs_lookup(name));
+        tried.map(|name| (name.clone(), !known.is_unresolved(name))).collect()
     }
 
     /// Discards the addresses of all other names.

@@ -226,7 +226,7 @@ impl StatusReporter {
             host_id: host_id(),
             failing: self.proxy.failing_jobs(),
             unresolved: self.proxy.unresolved_jobs(),
-            resolved: self.cluster.services.resolved_node_names(),
+            lookups: self.cluster.services.node_lookups(),
         }
     }
 

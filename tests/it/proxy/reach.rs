@@ -67,6 +67,11 @@ fn a_proxy_that_can_not_resolve_a_node_is_named_and_keeps_its_replicas() {
     cluster.orch(&["run", &idle("only", "")]).ok().says(&unresolved);
     cluster.orch(&["status", "only"]).says(&unresolved);
     cluster.orch(&["proxy", "status"]).ok().says(&unresolved);
+    let guarded = cluster.job_file(
+        "job: guarded\nreplicas: 0\ncommand: [sleep, '9']\nports: { http: auto }\n\
+         expose: { http: { host: a.example, auth: { forward: 'http://only.default.orch/' } } }",
+    );
+    cluster.orch(&["run", &guarded]).ok().says(&unresolved);
     let update = idle("web", "placement: { require: [node.name == n1] }");
 
     cluster

@@ -11,16 +11,15 @@ use std::sync::Arc;
 use super::{NodeRefusal, PlacementRequest, refusal_when_empty};
 use crate::model::expose::ExposeSpec;
 use crate::model::job::{JobKind, JobSpec};
-use crate::model::name::{JobId, NodeName};
+use crate::model::name::{GroupName, JobId, NodeName};
 use crate::model::node::{Node, NodeState};
-use crate::model::proxy::ProxyRecord;
 use crate::state::State;
 
 /// The nodes that are closed for one job.
 pub(super) struct UnresolvedNodes<'s> {
     state: &'s State,
     /// Each with a proxy that has no address for it.
-    closed: BTreeMap<NodeName, &'s NodeName>,
+    closed: BTreeMap<NodeName, NodeName>,
 }
 
 /// The routes for which a job is the service of `auth.forward`.
@@ -44,28 +43,30 @@ impl<'s> UnresolvedNodes<'s> {
     ) -> Self {
         let mut closed = BTreeMap::new();
         if unaddressed.is_empty()
+            || state.proxies().all().next().is_none()
             || !matches!(spec.kind, JobKind::Service { .. })
             || spec.ports().all(|port| spec.is_cluster_port(port))
         {
             return Self { state, closed };
         }
         let authenticated = LazyCell::new(|| authenticated_routes(state, id));
-        // Proxies without capabilities are of releases that don't report their lookups.
-        let calls_job = |proxy: &&Arc<ProxyRecord>| {
-            proxy.state == NodeState::Ready
-                && proxy.capabilities.is_some()
-                && (proxy.serves(spec)
-                    || authenticated.iter().any(|route| route.is_served_by(&proxy.groups)))
+        let calls_job = |groups: &[GroupName]| {
+            let is_served = |route: &ExposeSpec| route.is_served_by(groups);
+            spec.expose.values().any(is_served) || authenticated.iter().copied().any(is_served)
         };
-        let first_caller = LazyCell::new(|| state.proxies().all().find(calls_job));
+        // Proxies without capabilities are of releases that don't report their lookups.
+        let awaited = LazyCell::new(|| {
+            let mut ready = state.proxies().all().filter(|proxy| proxy.state == NodeState::Ready);
+            let found =
+                ready.find(|proxy| proxy.capabilities.is_some() && calls_job(&proxy.groups));
+            found.map(|proxy| &proxy.name)
+        });
         for node in unaddressed {
             let proxy = match &node.unresolved_by {
-                Some(names) => {
-                    names.iter().filter_map(|name| state.proxies().get(name)).find(calls_job)
-                }
-                None => *first_caller,
+                Some(all) => all.iter().find(|it| calls_job(&it.groups)).map(|it| &it.name),
+                None => *awaited,
             };
-            closed.extend(proxy.map(|proxy| (node.name.clone(), &proxy.name)));
+            closed.extend(proxy.map(|proxy| (node.name.clone(), proxy.clone())));
         }
         let mut nodes = Self { state, closed };
         if !nodes.closed.is_empty() && !nodes.leave_a_choice(id, spec) {
@@ -74,10 +75,20 @@ impl<'s> UnresolvedNodes<'s> {
         nodes
     }
 
-    /// Whether the job runs on an open node, or could.
+    /// Whether the job could run on an open node, or does, or takes a route from one that does.
     fn leave_a_choice(&self, id: &JobId, spec: &JobSpec) -> bool {
         let state = self.state;
-        if state.live_of(id).any(|alloc| alloc.available() && !self.is_closed(&alloc.node)) {
+        let shares_route = |other: &JobSpec| {
+            let mut keys = spec.expose.values().flat_map(ExposeSpec::route_keys);
+            keys.any(|key| other.expose.values().any(|route| route.has_route(&key)))
+        };
+        let is_reached = |job: &JobId| {
+            state.live_of(job).any(|alloc| alloc.available() && !self.is_closed(&alloc.node))
+        };
+        let mut jobs = state.jobs_of(&id.project);
+        if is_reached(id)
+            || jobs.any(|(other, job)| shares_route(state.running_spec(job)) && is_reached(other))
+        {
             return true;
         }
         let follows_others = !spec.placement.with.is_empty() || spec.placement.together.is_some();
@@ -98,7 +109,7 @@ impl<'s> UnresolvedNodes<'s> {
         request: &PlacementRequest<'_>,
         node: &NodeName,
     ) -> Option<NodeRefusal> {
-        let proxy = *self.closed.get(node)?;
+        let proxy = self.closed.get(node)?;
         let previous = request.previous.map(|previous| &previous.node);
         let own = [previous, request.home(self.state), request.volume_node(self.state)];
         (!own.contains(&Some(node))).then(|| NodeRefusal::Unresolved { proxy: proxy.clone() })

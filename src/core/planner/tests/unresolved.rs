@@ -3,7 +3,9 @@
 use super::*;
 use crate::jobfile::{self, Format};
 use crate::model::capability::Capabilities;
+use crate::model::node::UnresolvingProxy;
 use crate::state::proxies::ProxyChange;
+use crate::state::releases::{ReleaseChange, ReleaseSubmission};
 
 const EXPOSE: &str = "expose: { http: { host: web.example, group: edge } }";
 const ON_NAMED: &str = "placement: { require: ['node.name == named'] }";
@@ -46,7 +48,8 @@ impl Cluster {
 
     fn fail_lookups_of(&mut self, proxy: &str) {
         let host = "named.example".to_owned();
-        let proxies = vec![name(proxy)];
+        let proxies =
+            vec![UnresolvingProxy { name: name(proxy), groups: vec![proxy.parse().unwrap()] }];
         self.apply(ProxyChange::SetUnresolved { node: name("named"), host, proxies }.into());
     }
 
@@ -118,10 +121,6 @@ fn the_node_stays_open_for_what_has_no_other_or_is_on_it() {
     cluster.fail_lookups_of("edge");
     assert_eq!(cluster.deploy_on(web("web", 1, &[EXPOSE, ON_NAMED])), "named v1");
     assert_eq!(cluster.deploy_on(web("web", 2, &[EXPOSE, NEAR_NAMED])), "named v2");
-
-    cluster.apply(ProxyChange::SetState(name("edge"), NodeState::Lost).into());
-    let other = EXPOSE.replace("web", "other");
-    assert_eq!(cluster.deploy_on(web("other", 1, &[&other, NEAR_NAMED])), "named v1");
 }
 
 #[test]
@@ -148,5 +147,22 @@ fn a_replica_on_the_node_is_updated_while_another_finds_no_place() {
     cluster.deploy_on(two(web("web", 1, &keys)));
     cluster.fail_lookups_of("edge");
     let places = cluster.deploy_on(two(web("web", 2, &[keys[0], keys[1], keys[2], ON_NAMED])));
-    assert_eq!(places, "n0 v1, named v3");
+    assert_eq!(places, "n0 v1, named v2");
+}
+
+#[test]
+fn a_renamed_job_does_not_take_its_route_to_the_node() {
+    let mut cluster = Cluster::with_proxies();
+    cluster.deploy_on(web("old", 1, &[EXPOSE]));
+    cluster.add_named_node();
+    cluster.fail_lookups_of("edge");
+    let specs = vec![Arc::new(web("new", 1, &[EXPOSE, ON_NAMED]))];
+    let removes = ["old".parse().unwrap()].into();
+    let release = ReleaseSubmission { specs, removes, atomic: false, by: "ann".into() };
+    cluster.apply(ReleaseChange::Submit(release).into());
+    assert_eq!(cluster.settled_places("old"), "n0 v1");
+    assert_eq!(cluster.settled_places("new"), "");
+    cluster.fail_lookups_of("inner");
+    assert_eq!(cluster.settled_places("new"), "named v1");
+    assert_eq!(cluster.settled_places("old"), "");
 }

@@ -88,13 +88,21 @@ impl Proxy {
         failing.filter_map(id).collect()
     }
 
-    /// The jobs with a replica whose node has no known address, each with the first such host name.
+    /// The jobs that have a replica whose node has no known address, or call one for `auth.forward`,
+    /// each with the first such host name.
     pub fn unresolved_jobs(&self) -> Vec<(JobId, String)> {
         // Not from the routing table, which may be behind the position that the proxy reports.
         let known = self.0.services.read();
         let unresolved = |(project, job, service): (&str, &str, &Arc<Service>)| {
-            service.exposed.values().find(|how| how.is_served_by(&self.0.config.groups))?;
-            let replica = service.replicas.iter().find(|replica| {
+            let routes = service.exposed.values();
+            let mut routes =
+                routes.filter(|how| how.is_served_by(&self.0.config.groups)).peekable();
+            routes.peek()?;
+            let called = routes.filter_map(|how| how.rules.auth_job());
+            let called =
+                called.filter_map(|id| known.service(id.project.as_str(), id.name.as_str()));
+            let mut replicas = [service].into_iter().chain(called).flat_map(|of| &of.replicas);
+            let replica = replicas.find(|replica| {
                 let uses_node = replica.ports.iter().any(|(_, _, own_host)| own_host.is_none());
                 uses_node && known.is_unresolved(&replica.host)
             })?;

@@ -2,7 +2,6 @@
 //! a change of exposed ports rebuilds the routing table and opens and closes listeners.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -161,14 +160,15 @@ fn set_replicas(known: &ServiceCatalog, backend: &Backend, others: &[&Backend]) 
     let mut usual = Vec::new();
     let mut canaries = Vec::new();
     let mut has_unresolved = false;
-    for (replica, port) in all.flat_map(|(of, port)| of.replicas.iter().map(move |one| (one, port)))
-    {
+    let all = all.flat_map(|(of, port)| of.replicas.iter().map(move |one| (of, one, port)));
+    for (of, replica, port) in all {
         let published = replica.ports.iter().find(|(at, ..)| *at == port);
         let Some((_, number, host)) = published else { continue };
         let host = host.as_ref().unwrap_or(&replica.host);
-        has_unresolved |= known.is_unresolved(host);
-        let Some(ip) = known.addresses(host).first().copied() else { continue };
-        let address = SocketAddr::new(ip, *number);
+        let Some(address) = known.replica_address(of, host, &of.ports[port], *number) else {
+            has_unresolved |= !host.is_empty();
+            continue;
+        };
         let same = |old: &&Arc<Replica>| old.alloc == replica.alloc && old.address == address;
         let old = before.all().find(same).cloned();
         let new = || Replica::new(replica.alloc, replica.index, address, workers::count()).into();

@@ -32,10 +32,11 @@ pub enum EgressError {
          exposes"
     )]
     OtherProject,
-    /// The client's filter can't tell whether the address is one of the node with this host name.
+    /// The client's filter can't tell whether the address is one of the node with this host.
     #[error(
-        "the node {0} is known only by name, so orch can't rule out that the address is a \
-         protected port of that node; start the node's agent with an IP address in --address"
+        "not all addresses of the node {0} are known, so orch can't rule out that this is a \
+         protected port of that node; use another port, or if the node is known only by name, \
+         start its agent with an IP address in --address"
     )]
     UnresolvedNode(String),
     #[error("the answer has more than {0} bytes")]

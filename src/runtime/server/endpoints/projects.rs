@@ -76,7 +76,7 @@ pub(super) fn protected_addresses(state: &State, id: &JobId) -> Option<v1::Prote
             let addresses = addresses.map(|ip| (ip.to_string(), PortScope::Address));
             // Not with a number such as 443, which calls to other hosts have too.
             let (first, last) = node.port_range;
-            let scope = if node.unaddressed_name().is_some() && (first..=last).contains(number) {
+            let scope = if node.has_unknown_addresses() && (first..=last).contains(number) {
                 PortScope::Everywhere
             } else {
                 PortScope::Host
@@ -138,6 +138,7 @@ mod tests {
         assert_eq!(all, ["192.0.2.2 Address", "fd00::1 Address", "192.0.2.1 Host"]);
         assert_eq!(protected_on("n1.example", "", 25_000), ["n1.example Everywhere"]);
         assert_eq!(protected_on("n1.example", "", 443), ["n1.example Host"]);
+        assert_eq!(protected_on("192.0.2.1", "more", 25_000), ["192.0.2.1 Everywhere"]);
     }
 
     #[test]

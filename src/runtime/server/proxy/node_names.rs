@@ -5,17 +5,19 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::reports::LatestReports;
+use tokio::time::Instant;
+
+use super::reports::ProxyReports;
 use crate::model::name::NodeName;
-use crate::model::node::{Node, NodeState};
+use crate::model::node::{Node, NodeState, UnresolvingProxy};
 use crate::state::State;
 use crate::state::format::Rule;
 use crate::state::proxies::ProxyChange;
 
 /// The number of names times that of proxies, up to which all names are looked up. Internal.
 const LOOKUPS_MAX: usize = 100_000;
-/// The time that a new process of a proxy has for its lookups, before it closes a node.
-const FIRST_LOOKUPS_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long a proxy that has stopped keeps a node closed, since it may only restart.
+const ABSENCE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The ready nodes that are known only by name, each with that name.
 fn named_nodes(state: &State) -> impl Iterator<Item = (&Node, &str)> {
@@ -34,39 +36,66 @@ pub(super) fn names_to_look_up(state: &State) -> BTreeSet<&str> {
     nodes.into_iter().map(|(_, name)| name).collect()
 }
 
-/// What differs from the state. The reports are only complete if this server `has_listened`.
-pub(super) fn changes(
-    state: &State,
-    reports: &LatestReports,
-    has_listened: bool,
-) -> Vec<ProxyChange> {
-    let names = names_to_look_up(state);
-    let mut reports = Vec::from_iter(reports);
-    reports.retain(|(_, report)| !report.status.has_left && report.status.capabilities.is_some());
-    if names.is_empty() || reports.is_empty() {
-        return Vec::new();
-    }
-    let mut changes = Vec::new();
-    for (node, host) in named_nodes(state) {
-        let known = node.unresolved_by.as_deref();
-        let mut by_groups = BTreeMap::new();
-        let asked = if names.contains(host) { reports.as_slice() } else { &[] };
-        for (proxy, report) in asked {
-            let is_listed = known.is_none_or(|known| known.contains(proxy));
-            let counts = is_listed || report.first_at.elapsed() >= FIRST_LOOKUPS_TIMEOUT;
-            if counts && !report.status.resolved.contains(host) {
-                by_groups.entry(&report.status.groups).or_insert(*proxy);
+/// The leader's view of the lookups.
+#[derive(Debug, Default)]
+pub(super) struct LookupTracker {
+    /// Since when this leader has missed each proxy that the record of a node names.
+    absent_since: BTreeMap<NodeName, Instant>,
+}
+
+impl LookupTracker {
+    /// What differs from the state.
+    pub(super) fn changes(&mut self, state: &State, reports: &ProxyReports) -> Vec<ProxyChange> {
+        let names = names_to_look_up(state);
+        if names.is_empty() {
+            return Vec::new();
+        }
+        let mut running = BTreeMap::<NodeName, _>::new();
+        for report in reports.all().into_iter().filter(|report| report.capabilities.is_some()) {
+            running.extend(report.name.parse().map(|name| (name, report)));
+        }
+        let before = std::mem::take(&mut self.absent_since);
+        let mut changes = Vec::new();
+        for (node, host) in named_nodes(state) {
+            let known = node.unresolved_by.as_ref();
+            if known.is_none() && running.is_empty() {
+                continue;
+            }
+            let mut proxies = known.cloned().unwrap_or_default();
+            // A proxy that restarts stays until it has an address.
+            proxies.retain(|proxy| match running.get(&proxy.name) {
+                Some(report) => {
+                    report.groups == proxy.groups && report.lookups.get(host) != Some(&true)
+                }
+                None => {
+                    let since = before.get(&proxy.name).copied().unwrap_or_else(Instant::now);
+                    self.absent_since.insert(proxy.name.clone(), since);
+                    since.elapsed() < ABSENCE_TIMEOUT
+                }
+            });
+            let was_listed =
+                |groups| known.is_none_or(|all| all.iter().any(|it| it.groups == groups));
+            for (name, report) in &running {
+                let lacks = match report.lookups.get(host) {
+                    Some(has_address) => !has_address,
+                    // A proxy that has yet to try closes no node that is open.
+                    None => was_listed(report.groups.as_slice()),
+                };
+                if lacks && proxies.iter().all(|other| other.groups != report.groups) {
+                    let groups = report.groups.clone();
+                    proxies.push(UnresolvingProxy { name: name.clone(), groups });
+                }
+            }
+            if !names.contains(host) {
+                proxies.clear();
+            }
+            if known != Some(&proxies) {
+                let node = node.name.clone();
+                changes.push(ProxyChange::SetUnresolved { node, host: host.to_owned(), proxies });
             }
         }
-        let proxies: Vec<NodeName> = by_groups.into_values().cloned().collect();
-        let is_silent = |proxy: &NodeName| reports.iter().all(|(name, _)| *name != proxy);
-        let is_partial = !has_listened && known.is_some_and(|known| known.iter().any(is_silent));
-        if known != Some(&proxies) && !is_partial {
-            let node = node.name.clone();
-            changes.push(ProxyChange::SetUnresolved { node, host: host.to_owned(), proxies });
-        }
+        changes
     }
-    changes
 }
 
 #[cfg(test)]
@@ -74,61 +103,70 @@ mod tests {
     use super::*;
     use crate::model::capability::Capabilities;
     use crate::model::proxy::ProxyStatus;
-    use crate::proxy::reports::ProxyReports;
     use crate::state::Command;
     use crate::tests::apply;
 
-    fn with_named_node(format: u32) -> State {
-        let mut state = State::default();
-        apply(&mut state, Command::RaiseFormat { format });
-        let mut spec = Node::example("n1").spec;
-        spec.address = "n1.example".into();
-        apply(&mut state, Command::RegisterNode { spec });
-        state
+    struct Leader {
+        state: State,
+        tracker: LookupTracker,
     }
 
-    fn report(reports: &ProxyReports, proxy: &str, resolves: bool) {
-        let resolved = resolves.then(|| "n1.example".to_owned()).into_iter().collect();
-        let capabilities = Some(Capabilities::of_proxy());
-        let status = ProxyStatus { resolved, capabilities, ..ProxyStatus::default() };
-        reports.put(proxy.parse().unwrap(), status);
-    }
-
-    /// The proxies in the node's record, after a round of the leader.
-    fn recorded(state: &mut State, reports: &ProxyReports, has_listened: bool) -> Option<String> {
-        for change in reports.changes(state, has_listened) {
-            apply(state, change.into());
+    impl Leader {
+        fn with_named_node(format: u32) -> Self {
+            let mut state = State::default();
+            apply(&mut state, Command::RaiseFormat { format });
+            let mut spec = Node::example("n1").spec;
+            spec.address = "n1.example".into();
+            apply(&mut state, Command::RegisterNode { spec });
+            Self { state, tracker: LookupTracker::default() }
         }
-        let proxies = state.nodes().next().unwrap().unresolved_by.as_ref();
-        Some(proxies?.iter().map(NodeName::as_str).collect())
+
+        /// The proxies in the node's record, after these reports of the lookup.
+        fn after(&mut self, running: &[(&str, Option<bool>)]) -> Option<String> {
+            let reports = ProxyReports::default();
+            for &(name, found) in running {
+                let status = ProxyStatus {
+                    name: name.to_owned(),
+                    lookups: found.map(|found| ("n1.example".into(), found)).into_iter().collect(),
+                    capabilities: Some(Capabilities::of_proxy()),
+                    ..ProxyStatus::default()
+                };
+                reports.put(name.parse().unwrap(), status);
+            }
+            for change in self.tracker.changes(&self.state, &reports) {
+                apply(&mut self.state, change.into());
+            }
+            assert!(self.tracker.changes(&self.state, &reports).is_empty());
+            let proxies = self.state.nodes().next().unwrap().unresolved_by.as_ref();
+            Some(proxies?.iter().map(|proxy| proxy.name.as_str()).collect())
+        }
+    }
+
+    #[test]
+    fn a_new_node_waits_for_all_lookups_and_an_open_one_is_closed_by_a_failure() {
+        let mut leader = Leader::with_named_node(5);
+        assert_eq!(leader.after(&[]), None);
+        assert_eq!(leader.after(&[("p1", None), ("p2", None)]).unwrap(), "p1");
+        assert_eq!(leader.after(&[("p1", Some(true)), ("p2", None)]).unwrap(), "p2");
+        assert_eq!(leader.after(&[("p1", Some(true)), ("p2", Some(true))]).unwrap(), "");
+        assert_eq!(leader.after(&[("p3", None)]).unwrap(), "");
+        assert_eq!(leader.after(&[("p3", Some(false))]).unwrap(), "p3");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_node_is_recorded_with_a_proxy_that_has_had_its_time_and_no_address() {
-        let mut state = with_named_node(5);
-        assert_eq!(names_to_look_up(&state), BTreeSet::from(["n1.example"]));
-        let reports = ProxyReports::default();
-        report(&reports, "p1", false);
-        assert_eq!(recorded(&mut state, &reports, true).unwrap(), "p1");
-
-        let of_new_leader = ProxyReports::default();
-        report(&of_new_leader, "p2", true);
-        assert_eq!(recorded(&mut state, &of_new_leader, false).unwrap(), "p1");
-
-        report(&reports, "p1", true);
-        report(&reports, "p3", false);
-        assert_eq!(recorded(&mut state, &reports, true).unwrap(), "");
-        for _ in 0..3 {
-            tokio::time::advance(FIRST_LOOKUPS_TIMEOUT / 3).await;
-            report(&reports, "p3", false);
-        }
-        assert_eq!(recorded(&mut state, &reports, true).unwrap(), "p3");
+    async fn a_proxy_keeps_a_node_closed_during_its_restart_and_not_for_good() {
+        let mut leader = Leader::with_named_node(5);
+        assert_eq!(leader.after(&[("p1", Some(false))]).unwrap(), "p1");
+        assert_eq!(leader.after(&[("p2", Some(true))]).unwrap(), "p1");
+        tokio::time::advance(ABSENCE_TIMEOUT).await;
+        assert_eq!(leader.after(&[("p1", None)]).unwrap(), "p1");
+        assert_eq!(leader.after(&[]).unwrap(), "p1");
+        tokio::time::advance(ABSENCE_TIMEOUT).await;
+        assert_eq!(leader.after(&[]).unwrap(), "");
     }
 
     #[test]
     fn nothing_is_recorded_below_format_5() {
-        let reports = ProxyReports::default();
-        report(&reports, "p1", false);
-        assert_eq!(recorded(&mut with_named_node(4), &reports, true), None);
+        assert_eq!(Leader::with_named_node(4).after(&[("p1", Some(false))]), None);
     }
 }

@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use super::access_log::AccessLogStreams;
-use super::node_names;
+use super::node_names::LookupTracker;
 use crate::checks::CheckCountStore;
 use crate::consensus::Consensus;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
@@ -27,7 +27,7 @@ use crate::state::{Command, Request, State};
 const LOST_AFTER: Duration = Duration::from_millis(PROXY_LOST_MS);
 const INTERVAL: Duration = Duration::from_secs(1);
 
-pub(super) type LatestReports = BTreeMap<NodeName, ReceivedReport>;
+type LatestReports = BTreeMap<NodeName, ReceivedReport>;
 
 #[derive(Debug, Clone)]
 pub(super) struct ReceivedReport {
@@ -114,7 +114,7 @@ impl ProxyReports {
     }
 
     /// What differs from the state. Silence only counts if this server `has_listened` long enough.
-    pub(super) fn changes(&self, state: &State, has_listened: bool) -> Vec<ProxyChange> {
+    fn changes(&self, state: &State, has_listened: bool) -> Vec<ProxyChange> {
         let table = state.proxies();
         let mut changes = Vec::new();
         for proxy in self.unreported(state) {
@@ -150,7 +150,6 @@ impl ProxyReports {
                 changes.insert(0, ProxyChange::Remove(left.name.clone()));
             }
         }
-        changes.extend(node_names::changes(state, &self.recent(), has_listened));
         changes
     }
 }
@@ -170,6 +169,7 @@ impl Controller for ProxyTracker {
         Box::pin(async move {
             // Counted, not timed: a leader that was suspended has not listened.
             let mut rounds = 0;
+            let mut lookups = LookupTracker::default();
             let mut last = Instant::now();
             loop {
                 let state = self.consensus.views().borrow().state.clone();
@@ -177,7 +177,8 @@ impl Controller for ProxyTracker {
                 last = Instant::now();
                 let is_called = self.consensus.majority_calls().is_recent();
                 let has_listened = is_called && INTERVAL * rounds >= LOST_AFTER;
-                let changes = self.proxies.changes(&state, has_listened);
+                let mut changes = self.proxies.changes(&state, has_listened);
+                changes.extend(lookups.changes(&state, &self.proxies));
                 let requests: Vec<Request> =
                     changes.into_iter().map(|one| Command::from(one).into()).collect();
                 if state.has(Rule::ProxyRecords)

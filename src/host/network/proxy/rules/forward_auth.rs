@@ -2,7 +2,6 @@
 //! from Traefik and Caddy.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
@@ -143,8 +142,8 @@ impl ForwardAuth {
             EgressError::Forbidden => unavailable("proxies don't call this address"),
             // Clients see this text, and the names of nodes are not theirs to know.
             EgressError::UnresolvedNode(_) => unavailable(
-                "the port's number is protected on a node that is known only by name; start \
-                     all agents with an IP address in --address",
+                "the port's number is protected on a node whose addresses are not all known; \
+                 use another port, or see: orch help network-reference",
             ),
             error => unavailable(error),
         })?;
@@ -192,14 +191,12 @@ impl ForwardAuth {
         let address = known.service(project.as_str(), job.as_str()).and_then(|service| {
             let replica =
                 service.replicas.get((random as usize).checked_rem(service.replicas.len())?)?;
-            let (_, port, host) = replica
+            let (at, number, host) = replica
                 .ports
                 .iter()
                 .find(|(_, port, _)| url.port().is_none_or(|wanted| wanted == *port))?;
-            Some(SocketAddr::new(
-                *known.addresses(host.as_ref().unwrap_or(&replica.host)).first()?,
-                *port,
-            ))
+            let host = host.as_ref().unwrap_or(&replica.host);
+            known.replica_address(service, host, service.ports.get(*at)?, *number)
         });
         let address = address.ok_or_else(|| {
             let service = known.service(project.as_str(), job.as_str());
