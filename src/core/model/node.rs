@@ -8,7 +8,7 @@ use super::capability::{Capabilities, Capability};
 use super::engine::EngineFeature;
 use super::fetch::MESOS_SANDBOX;
 use super::job::{HealthCheck, LegacyEnvironment, TaskSpec, VolumeSource};
-use super::name::{GroupName, NodeName};
+use super::name::NodeName;
 use super::pushed_image::platform_of_arch;
 use super::reason::Reason;
 use super::resources::Resources;
@@ -251,15 +251,7 @@ pub struct Node {
     /// For a node with an [`unaddressed_name`](NodeSpec::unaddressed_name): the proxies that can't
     /// resolve it, one for each set of groups. None until the leader has asked them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub unresolved_by: Option<Vec<UnresolvingProxy>>,
-}
-
-/// A proxy that has no address for a node. It has its groups, since the record of a proxy may be
-/// removed during a restart.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct UnresolvingProxy {
-    pub name: NodeName,
-    pub groups: Vec<GroupName>,
+    pub unresolved_by: Option<Vec<NodeName>>,
 }
 
 /// A condition of a host under which it gets no new work.

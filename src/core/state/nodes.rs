@@ -14,7 +14,7 @@ use crate::model::allocation::{AllocStatus, Desired};
 use crate::model::capability::Capabilities;
 use crate::model::job::JobKind;
 use crate::model::name::{JobId, NodeName};
-use crate::model::node::{Drain, Node, NodeFault, NodeSpec, NodeState, UnresolvingProxy};
+use crate::model::node::{Drain, Node, NodeFault, NodeSpec, NodeState};
 use crate::model::reason::Reason;
 use crate::model::time::{Millis, Timestamp};
 use crate::model::volume::VolumeEvent;
@@ -313,12 +313,7 @@ impl ApplyContext<'_> {
     }
 
     /// Changes nothing if the node has another name by now.
-    pub(super) fn set_unresolved_by(
-        &mut self,
-        name: &NodeName,
-        host: &str,
-        proxies: &[UnresolvingProxy],
-    ) {
+    pub(super) fn set_unresolved_by(&mut self, name: &NodeName, host: &str, proxies: &[NodeName]) {
         if let Some(node) = self.state.node(name)
             && node.unaddressed_name() == Some(host)
             && node.unresolved_by.as_deref() != Some(proxies)

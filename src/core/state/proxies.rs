@@ -13,7 +13,7 @@ use super::{ApplyContext, Command, Rejected, Reply, State, cost};
 use crate::model::capability::Capabilities;
 use crate::model::job::JobSpec;
 use crate::model::name::{GroupName, NodeName};
-use crate::model::node::{NodeState, UnresolvingProxy};
+use crate::model::node::NodeState;
 use crate::model::proxy::ProxyRecord;
 use crate::model::work;
 
@@ -30,7 +30,7 @@ pub enum ProxyChange {
     SetUnresolved {
         node: NodeName,
         host: String,
-        proxies: Vec<UnresolvingProxy>,
+        proxies: Vec<NodeName>,
     },
 }
 

@@ -71,13 +71,14 @@ fn is_for_containers(device: &str) -> bool {
 
 fn read() -> io::Result<BTreeSet<IpAddr>> {
     let address = |one: InterfaceAddress| {
-        let address = one.address.filter(|_| !is_for_containers(&one.interface_name))?;
+        let address = one.address?;
         let v4 = address.as_sockaddr_in().map(|it| it.ip()).filter(|ip| !ip.is_link_local());
         let v6 = address.as_sockaddr_in6().map(|it| it.ip());
         let v6 = v6.filter(|ip| !ip.is_unicast_link_local());
         v4.map(IpAddr::from).or(v6.map(IpAddr::from)).filter(|ip| !ip.is_loopback())
     };
-    Ok(getifaddrs()?.filter_map(address).collect())
+    let of_host = getifaddrs()?.filter(|one| !is_for_containers(&one.interface_name));
+    Ok(of_host.filter_map(address).collect())
 }
 
 fn update(spec: &watch::Sender<NodeSpec>, found: io::Result<BTreeSet<IpAddr>>) {

@@ -70,7 +70,14 @@ fn urgent_hosts(services: &Services) -> BTreeSet<String> {
     let mut hosts = services.named_hosts();
     let known = services.read();
     let protected: BTreeSet<_> = known.protected_hosts().collect();
-    hosts.retain(|host| known.is_unresolved(host) || protected.contains(host.as_str()));
+    // The address of a protected port may have passed from a name to another node.
+    let has_protected_address =
+        |host: &str| known.addresses(host).iter().any(|ip| protected.contains(&*ip.to_string()));
+    hosts.retain(|host| {
+        known.is_unresolved(host)
+            || protected.contains(host.as_str())
+            || has_protected_address(host)
+    });
     hosts
 }
 
@@ -134,7 +141,9 @@ mod tests {
     #[test]
     fn names_without_an_address_and_those_with_protected_ports_are_looked_up_soon() {
         let on = |host: &str| v1::ServiceReplica { host: host.into(), ..Default::default() };
-        let ports = vec![v1::ProtectedPort { host: "protected".into(), ..Default::default() }];
+        let ports = ["protected", "192.0.2.1"]
+            .map(|host| v1::ProtectedPort { host: host.into(), ..Default::default() })
+            .into();
         let web = v1::Service {
             replicas: ["known", "new", "failed", "protected", "192.0.2.1"].map(on).into(),
             protected: Some(v1::ProtectedAddresses { ports, ..Default::default() }),
@@ -149,5 +158,7 @@ mod tests {
             services.put_addresses(host.into(), Vec::new());
         }
         assert_eq!(Vec::from_iter(urgent_hosts(&services)), ["failed", "new", "protected"]);
+        services.put_addresses("known".into(), vec![[192, 0, 2, 1].into()]);
+        assert!(urgent_hosts(&services).contains("known"));
     }
 }

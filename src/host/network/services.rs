@@ -360,7 +360,10 @@ impl Services {
         let mut known = self.known.write();
         // A protected port may show that the address of a name is outdated.
         let mut protected = message.services.iter().filter_map(|one| one.protected.as_ref());
-        changed.all |= !known.node_names.is_empty() && protected.any(|all| !all.ports.is_empty());
+        if !known.node_names.is_empty() && protected.any(|all| !all.ports.is_empty()) {
+            changed.all = true;
+            self.new_hosts.notify_one();
+        }
         let into = list.as_mut().unwrap_or(&mut *known);
         message.services.into_iter().for_each(|service| into.put(service));
         into.put_hosts(message.hosts);

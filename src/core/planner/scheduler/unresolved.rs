@@ -11,8 +11,9 @@ use std::sync::Arc;
 use super::{NodeRefusal, PlacementRequest, refusal_when_empty};
 use crate::model::expose::ExposeSpec;
 use crate::model::job::{JobKind, JobSpec};
-use crate::model::name::{GroupName, JobId, NodeName};
+use crate::model::name::{JobId, NodeName};
 use crate::model::node::{Node, NodeState};
+use crate::model::proxy::ProxyRecord;
 use crate::state::State;
 
 /// The nodes that are closed for one job.
@@ -43,30 +44,26 @@ impl<'s> UnresolvedNodes<'s> {
     ) -> Self {
         let mut closed = BTreeMap::new();
         if unaddressed.is_empty()
-            || state.proxies().all().next().is_none()
             || !matches!(spec.kind, JobKind::Service { .. })
             || spec.ports().all(|port| spec.is_cluster_port(port))
         {
             return Self { state, closed };
         }
         let authenticated = LazyCell::new(|| authenticated_routes(state, id));
-        let calls_job = |groups: &[GroupName]| {
-            let is_served = |route: &ExposeSpec| route.is_served_by(groups);
-            spec.expose.values().any(is_served) || authenticated.iter().copied().any(is_served)
+        let calls_job = |proxy: &&Arc<ProxyRecord>| {
+            proxy.serves(spec) || authenticated.iter().any(|it| it.is_served_by(&proxy.groups))
         };
         // Proxies without capabilities are of releases that don't report their lookups.
         let awaited = LazyCell::new(|| {
-            let mut ready = state.proxies().all().filter(|proxy| proxy.state == NodeState::Ready);
-            let found =
-                ready.find(|proxy| proxy.capabilities.is_some() && calls_job(&proxy.groups));
-            found.map(|proxy| &proxy.name)
+            let ready = state.proxies().all().filter(|proxy| proxy.state == NodeState::Ready);
+            ready.filter(|proxy| proxy.capabilities.is_some()).find(calls_job)
         });
         for node in unaddressed {
             let proxy = match &node.unresolved_by {
-                Some(all) => all.iter().find(|it| calls_job(&it.groups)).map(|it| &it.name),
+                Some(all) => all.iter().filter_map(|it| state.proxies().get(it)).find(calls_job),
                 None => *awaited,
             };
-            closed.extend(proxy.map(|proxy| (node.name.clone(), proxy.clone())));
+            closed.extend(proxy.map(|proxy| (node.name.clone(), proxy.name.clone())));
         }
         let mut nodes = Self { state, closed };
         if !nodes.closed.is_empty() && !nodes.leave_a_choice(id, spec) {

@@ -3,7 +3,6 @@
 use super::*;
 use crate::jobfile::{self, Format};
 use crate::model::capability::Capabilities;
-use crate::model::node::UnresolvingProxy;
 use crate::state::proxies::ProxyChange;
 use crate::state::releases::{ReleaseChange, ReleaseSubmission};
 
@@ -48,8 +47,7 @@ impl Cluster {
 
     fn fail_lookups_of(&mut self, proxy: &str) {
         let host = "named.example".to_owned();
-        let proxies =
-            vec![UnresolvingProxy { name: name(proxy), groups: vec![proxy.parse().unwrap()] }];
+        let proxies = vec![name(proxy)];
         self.apply(ProxyChange::SetUnresolved { node: name("named"), host, proxies }.into());
     }
 
@@ -165,4 +163,16 @@ fn a_renamed_job_does_not_take_its_route_to_the_node() {
     cluster.fail_lookups_of("inner");
     assert_eq!(cluster.settled_places("new"), "named v1");
     assert_eq!(cluster.settled_places("old"), "");
+}
+
+#[test]
+fn a_proxy_that_has_stopped_keeps_the_node_closed_until_it_is_removed() {
+    let mut cluster = Cluster::with_proxies();
+    cluster.deploy_on(web("web", 1, &[EXPOSE]));
+    cluster.add_named_node();
+    cluster.fail_lookups_of("edge");
+    cluster.apply(ProxyChange::SetState(name("edge"), NodeState::Left).into());
+    assert_eq!(cluster.deploy_on(web("web", 2, &[EXPOSE, ON_NAMED])), "n0 v1");
+    cluster.apply(ProxyChange::Remove(name("edge")).into());
+    assert_eq!(cluster.settled_places("web"), "named v2");
 }

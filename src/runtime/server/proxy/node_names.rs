@@ -9,7 +9,8 @@ use tokio::time::Instant;
 
 use super::reports::ProxyReports;
 use crate::model::name::NodeName;
-use crate::model::node::{Node, NodeState, UnresolvingProxy};
+use crate::model::node::{Node, NodeState};
+use crate::model::proxy::ProxyStatus;
 use crate::state::State;
 use crate::state::format::Rule;
 use crate::state::proxies::ProxyChange;
@@ -36,6 +37,11 @@ pub(super) fn names_to_look_up(state: &State) -> BTreeSet<&str> {
     nodes.into_iter().map(|(_, name)| name).collect()
 }
 
+/// Whether a node is closed because of this proxy, whose record then has to outlast a restart.
+pub(super) fn closes_a_node(state: &State, proxy: &NodeName) -> bool {
+    named_nodes(state).any(|(node, _)| node.unresolved_by.iter().flatten().any(|it| it == proxy))
+}
+
 /// The leader's view of the lookups.
 #[derive(Debug, Default)]
 pub(super) struct LookupTracker {
@@ -50,10 +56,14 @@ impl LookupTracker {
         if names.is_empty() {
             return Vec::new();
         }
-        let mut running = BTreeMap::<NodeName, _>::new();
+        let mut running = BTreeMap::<NodeName, ProxyStatus>::new();
         for report in reports.all().into_iter().filter(|report| report.capabilities.is_some()) {
             running.extend(report.name.parse().map(|name| (name, report)));
         }
+        let groups_of = |proxy: &NodeName| match running.get(proxy) {
+            Some(report) => Some(&report.groups),
+            None => state.proxies().get(proxy).map(|record| &record.groups),
+        };
         let before = std::mem::take(&mut self.absent_since);
         let mut changes = Vec::new();
         for (node, host) in named_nodes(state) {
@@ -63,27 +73,25 @@ impl LookupTracker {
             }
             let mut proxies = known.cloned().unwrap_or_default();
             // A proxy that restarts stays until it has an address.
-            proxies.retain(|proxy| match running.get(&proxy.name) {
-                Some(report) => {
-                    report.groups == proxy.groups && report.lookups.get(host) != Some(&true)
-                }
+            proxies.retain(|proxy| match running.get(proxy) {
+                Some(report) => report.lookups.get(host) != Some(&true),
                 None => {
-                    let since = before.get(&proxy.name).copied().unwrap_or_else(Instant::now);
-                    self.absent_since.insert(proxy.name.clone(), since);
-                    since.elapsed() < ABSENCE_TIMEOUT
+                    let since = before.get(proxy).copied().unwrap_or_else(Instant::now);
+                    self.absent_since.insert(proxy.clone(), since);
+                    state.proxies().get(proxy).is_some() && since.elapsed() < ABSENCE_TIMEOUT
                 }
             });
-            let was_listed =
-                |groups| known.is_none_or(|all| all.iter().any(|it| it.groups == groups));
             for (name, report) in &running {
+                let is_in = |all: &Vec<NodeName>| {
+                    all.iter().any(|other| groups_of(other) == Some(&report.groups))
+                };
                 let lacks = match report.lookups.get(host) {
                     Some(has_address) => !has_address,
                     // A proxy that has yet to try closes no node that is open.
-                    None => was_listed(report.groups.as_slice()),
+                    None => known.is_none_or(is_in),
                 };
-                if lacks && proxies.iter().all(|other| other.groups != report.groups) {
-                    let groups = report.groups.clone();
-                    proxies.push(UnresolvingProxy { name: name.clone(), groups });
+                if lacks && !is_in(&proxies) {
+                    proxies.push(name.clone());
                 }
             }
             if !names.contains(host) {
@@ -102,7 +110,6 @@ impl LookupTracker {
 mod tests {
     use super::*;
     use crate::model::capability::Capabilities;
-    use crate::model::proxy::ProxyStatus;
     use crate::state::Command;
     use crate::tests::apply;
 
@@ -133,12 +140,15 @@ mod tests {
                 };
                 reports.put(name.parse().unwrap(), status);
             }
+            for change in reports.changes(&self.state, false) {
+                apply(&mut self.state, change.into());
+            }
             for change in self.tracker.changes(&self.state, &reports) {
                 apply(&mut self.state, change.into());
             }
             assert!(self.tracker.changes(&self.state, &reports).is_empty());
             let proxies = self.state.nodes().next().unwrap().unresolved_by.as_ref();
-            Some(proxies?.iter().map(|proxy| proxy.name.as_str()).collect())
+            Some(proxies?.iter().map(NodeName::as_str).collect())
         }
     }
 
@@ -157,7 +167,11 @@ mod tests {
     async fn a_proxy_keeps_a_node_closed_during_its_restart_and_not_for_good() {
         let mut leader = Leader::with_named_node(5);
         assert_eq!(leader.after(&[("p1", Some(false))]).unwrap(), "p1");
-        assert_eq!(leader.after(&[("p2", Some(true))]).unwrap(), "p1");
+        let p1 = "p1".parse().unwrap();
+        apply(&mut leader.state, ProxyChange::SetState(p1, NodeState::Left).into());
+        for _ in 0..2 {
+            assert_eq!(leader.after(&[("p2", Some(true))]).unwrap(), "p1");
+        }
         tokio::time::advance(ABSENCE_TIMEOUT).await;
         assert_eq!(leader.after(&[("p1", None)]).unwrap(), "p1");
         assert_eq!(leader.after(&[]).unwrap(), "p1");

@@ -74,8 +74,8 @@ impl ReachProblem {
                  see its log, and check the firewalls between its host and the nodes"
             ),
             Self::Unresolved { host } => format!(
-                "proxy {proxy} can't resolve the host name {host}, so requests for {jobs} \
-                 don't reach that node; add the name to DNS or to the proxy's /etc/hosts"
+                "proxy {proxy} can't resolve the host name {host}, and so can't reach the replicas of {jobs}, \
+                 or of an auth.forward service, on that node; add the name to DNS or to the proxy's /etc/hosts"
             ),
         }
     }

@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use super::access_log::AccessLogStreams;
-use super::node_names::LookupTracker;
+use super::node_names::{LookupTracker, closes_a_node};
 use crate::checks::CheckCountStore;
 use crate::consensus::Consensus;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
@@ -114,7 +114,7 @@ impl ProxyReports {
     }
 
     /// What differs from the state. Silence only counts if this server `has_listened` long enough.
-    fn changes(&self, state: &State, has_listened: bool) -> Vec<ProxyChange> {
+    pub(super) fn changes(&self, state: &State, has_listened: bool) -> Vec<ProxyChange> {
         let table = state.proxies();
         let mut changes = Vec::new();
         for proxy in self.unreported(state) {
@@ -146,7 +146,9 @@ impl ProxyReports {
         // One that has left stays until another does its work, so that its services raise an alert.
         for left in table.all().filter(|proxy| proxy.state == NodeState::Left) {
             let mut ready = table.all().filter(|proxy| proxy.state == NodeState::Ready);
-            if ready.any(|other| other.groups.is_empty() || other.groups == left.groups) {
+            if ready.any(|other| other.groups.is_empty() || other.groups == left.groups)
+                && !closes_a_node(state, &left.name)
+            {
                 changes.insert(0, ProxyChange::Remove(left.name.clone()));
             }
         }
