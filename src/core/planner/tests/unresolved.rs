@@ -135,17 +135,20 @@ fn no_replica_is_rebalanced_to_the_node() {
 }
 
 #[test]
-fn a_replica_on_the_node_is_updated_while_another_finds_no_place() {
+fn a_replica_returns_to_the_node_while_an_earlier_one_finds_no_place() {
     let mut cluster = Cluster::with_proxies();
-    let keys = [EXPOSE, "update: { order: stop-first }", "resources: { cpu: 1 }"];
-    let two = |spec| JobSpec { kind: JobKind::Service { replicas: 2 }, ..spec };
-    assert_eq!(cluster.deploy_on(web("web", 1, &keys)), "n0 v1");
+    let large = "resources: { cpu: 3 }";
+    let two = JobSpec { kind: JobKind::Service { replicas: 2 }, ..web("web", 1, &[EXPOSE, large]) };
+    assert_eq!(cluster.deploy_on(two.clone()), "n0 v1");
     cluster.add_named_node();
     cluster.fail_lookups_of("inner");
-    cluster.deploy_on(two(web("web", 1, &keys)));
+    assert_eq!(cluster.settled_places("web"), "n0 v1, named v1");
     cluster.fail_lookups_of("edge");
-    let places = cluster.deploy_on(two(web("web", 2, &[keys[0], keys[1], keys[2], ON_NAMED])));
-    assert_eq!(places, "n0 v1, named v2");
+    cluster.apply(Command::StopJob { job: two.id(), purge: false });
+    let on_n0 = "placement: { require: ['node.name == n0'] }";
+    assert_eq!(cluster.deploy_on(web("other", 1, &[large, on_n0])), "n0 v1");
+    let places = cluster.deploy_on(two);
+    assert!(places.starts_with("named v") && !places.contains(','), "{places}");
 }
 
 #[test]
