@@ -735,6 +735,11 @@ impl Placement {
         !self.max_per.is_empty() || !self.same.is_empty()
     }
 
+    /// Whether the job has to run beside other jobs.
+    pub fn has_companions(&self) -> bool {
+        !self.with.is_empty() || self.together.is_some()
+    }
+
     /// Whether a constraint has a regular expression.
     pub fn has_patterns(&self) -> bool {
         let preferred = self.prefer.iter().map(|preference| &preference.rule);

@@ -265,8 +265,7 @@ fn run_planners<'s>(
 
 /// Whether its replicas may have to move because of other jobs, or of its project's constraints.
 pub(super) fn follows_others(state: &State, spec: &JobSpec) -> bool {
-    !spec.placement.with.is_empty()
-        || spec.placement.together.is_some()
+    spec.placement.has_companions()
         || state.projects().get(&spec.project).is_some_and(|own| !own.settings.nodes.is_empty())
 }
 

@@ -78,7 +78,7 @@ impl Backlog {
             Shape { needs, priority: job.spec().priority, ..Shape::default() }
         });
         known.jobs.insert((since, id.clone()));
-        if shape::has_companions(job.spec()) {
+        if job.spec().placement.has_companions() {
             self.with_companions.insert(key.clone());
         }
         self.jobs.insert(id.clone(), (key, since));

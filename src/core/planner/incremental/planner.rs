@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use super::backlog::{Backlog, Selection};
 use super::dirty_set::{AT_ONCE, DirtySet, REPLAN_DELAY_MIN, advance, timer_delay};
 use super::order;
-use super::shape::{demand, has_companions};
+use super::shape::demand;
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::time::{Millis, Timestamp};
@@ -212,7 +212,7 @@ impl Planner {
                 }
                 if (1..=SMALL_JOB_MAX).contains(&missing)
                     && small.len() < OVERTAKING_MAX
-                    && !has_companions(job.spec())
+                    && !job.spec().placement.has_companions()
                     && !state.projects().has_quota(&id.project)
                 {
                     small.insert(id.clone());

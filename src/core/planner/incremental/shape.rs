@@ -50,14 +50,9 @@ impl ShapeKey {
     }
 }
 
-/// Whether it has to run beside other jobs, so that their placement can make it fit.
-pub(super) fn has_companions(spec: &JobSpec) -> bool {
-    !spec.placement.with.is_empty() || spec.placement.together.is_some()
-}
-
 fn is_independent(state: &State, id: &JobId, spec: &JobSpec) -> bool {
     matches!(spec.kind, JobKind::Service { .. } | JobKind::Batch { .. })
-        && !has_companions(spec)
+        && !spec.placement.has_companions()
         && state.avoid_rules(id).next().is_none()
 }
 

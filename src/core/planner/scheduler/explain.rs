@@ -39,8 +39,7 @@ pub fn certainly_fits(state: &State, spec: &JobSpec) -> bool {
     let has_rules = placement.max_per_node.is_some()
         || placement.limits_values()
         || placement.gang
-        || placement.together.is_some()
-        || !placement.with.is_empty()
+        || placement.has_companions()
         || !placement.avoid.is_empty()
         || state.avoid_rules(&spec.id()).next().is_some();
     let held = state.projects().held(&spec.project);

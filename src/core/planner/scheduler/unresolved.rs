@@ -88,8 +88,7 @@ impl<'s> UnresolvedNodes<'s> {
         {
             return true;
         }
-        let follows_others = !spec.placement.with.is_empty() || spec.placement.together.is_some();
-        !follows_others
+        !spec.placement.has_companions()
             && state.nodes().any(|node| {
                 !self.is_closed(&node.name)
                     && node.is_schedulable()
