@@ -37,6 +37,7 @@ fn an_application_is_planned_run_changed_and_stopped() {
     let again = cluster.job_file(&files.stdout);
     let whole = |file: &str| cluster.orch(&["run", file, "--dry-run", "-o", "json"]).ok().json();
     assert_eq!(whole(&again), whole(&file));
+    cluster.orch(&["plan", &again, "--remove-orphans"]).ok().says(&["without a Compose file"]);
     assert!(cluster.orch(&["status", "-o", "json"]).ok().json().as_array().unwrap().is_empty());
 
     cluster.orch(&["run", &file, "--profile", "debug"]).ok().says(&["project myshop, 4 services"]);

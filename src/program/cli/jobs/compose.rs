@@ -188,11 +188,17 @@ pub(crate) fn print_differences(application: &Application) {
 /// The services that are no longer in the files, if they are to be removed; otherwise it only names
 /// them.
 pub(crate) async fn orphans(
-    application: &Application,
+    application: Option<&Application>,
     files: &[JobFile],
     remove: bool,
     context: &Context,
 ) -> Result<Vec<JobId>, Failure> {
+    let Some(application) = application else {
+        if remove {
+            warn("--remove-orphans stops nothing without a Compose file; use: orch stop JOB");
+        }
+        return Ok(Vec::new());
+    };
     let jobs = jobs_in(&application.project, has_job_file, context).await?;
     let has_left = |(id, now): &(JobId, JobActivity)| {
         *now == JobActivity::Running

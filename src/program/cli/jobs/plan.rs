@@ -74,9 +74,9 @@ pub(crate) async fn run(args: PlanArgs, context: &Context) -> Outcome {
     if let Some(application) = &application {
         print_project(application);
         preview(application, context).await?;
-        if args.remove_orphans {
-            removes = orphans(application, &files, true, context).await?;
-        }
+    }
+    if args.remove_orphans {
+        removes = orphans(application.as_ref(), &files, true, context).await?;
     }
     guard_files(&mut files, application.as_ref(), &args.project, context).await?;
     let submission = Submission {

@@ -162,10 +162,7 @@ async fn submit(args: RunArgs, changed_images: &mut Vec<String>, context: &Conte
     } else {
         confirm_unused_data(&files, &args.project, context).await?
     };
-    let removes = match &application {
-        Some(application) => orphans(application, &files, args.remove_orphans, context).await?,
-        None => Vec::new(),
-    };
+    let removes = orphans(application.as_ref(), &files, args.remove_orphans, context).await?;
     let submission = Submission {
         files: &files,
         project: &args.project,
