@@ -34,7 +34,7 @@ pub(crate) enum ProxyVerb {
     /// Show proxies with what they pass on, ports that are not open, and jobs they can't reach
     #[command(visible_alias = "ls")]
     Status,
-    /// Remove a proxy that is gone, so that autoscaling and checks no longer wait for it
+    /// Remove a proxy that is gone, so that placement, autoscaling and checks ignore it
     Rm {
         /// The proxy
         #[arg(value_name = "PROXY")]
