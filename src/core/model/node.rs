@@ -56,10 +56,13 @@ impl NodeSpec {
     pub const PRIVILEGED: &str = "privileged";
     /// The attribute with the address at which other hosts reach the node, if `address` is a name.
     pub const IP: &str = "ip";
-    /// The attribute with the other addresses of the node's interfaces, separated by commas.
-    pub const OTHER_IPS: &str = "ip.others";
-    /// The last entry of [`Self::OTHER_IPS`] if not all addresses fit.
+    /// The attribute with the addresses of the node's interfaces, separated by commas. Agents up to
+    /// 0.4 don't report it.
+    pub const ALL_IPS: &str = "ip.all";
+    /// The last entry of [`Self::ALL_IPS`] if the node may have more addresses.
     pub const MORE_IPS: &str = "more";
+    /// The attribute in which an operator lists addresses that the agent can't see, as with NAT.
+    pub const EXTRA_IPS: &str = "ip.extra";
     /// The attribute from which [`Capability::TaskOptions`] is derived. Agents still send it, for
     /// clusters below format 5.
     pub const OPTIONS: &str = "task.options";
@@ -94,17 +97,24 @@ impl NodeSpec {
         (is_name && !self.is_simulated()).then_some(advertised)
     }
 
-    /// The node's addresses besides the advertised one. Agents up to 0.4 report none.
-    pub fn other_addresses(&self) -> impl Iterator<Item = std::net::IpAddr> {
-        let all = self.attributes.get(Self::OTHER_IPS).into_iter().flat_map(|all| all.split(','));
-        all.filter_map(|address| address.parse().ok())
+    /// The entries of the lists of addresses; none for one that is no address.
+    fn listed_addresses(&self) -> impl Iterator<Item = Option<std::net::IpAddr>> {
+        let lists = [Self::ALL_IPS, Self::EXTRA_IPS].map(|key| self.attributes.get(key));
+        let entries = lists.into_iter().flatten().flat_map(|list| list.split([',', ' ']));
+        entries.filter(|entry| !entry.is_empty()).map(|entry| entry.parse().ok())
     }
 
-    /// Whether the node is known to have addresses that the cluster does not know, or may get one
-    /// unnoticed.
+    /// The node's known addresses besides the advertised one.
+    pub fn other_addresses(&self) -> impl Iterator<Item = std::net::IpAddr> {
+        let advertised = self.advertised_address().parse().ok();
+        self.listed_addresses().flatten().filter(move |address| Some(*address) != advertised)
+    }
+
+    /// Whether the node may have addresses that the cluster does not know.
     pub fn has_unknown_addresses(&self) -> bool {
         self.unaddressed_name().is_some()
-            || self.attributes.get(Self::OTHER_IPS).is_some_and(|all| all.ends_with(Self::MORE_IPS))
+            || !self.attributes.contains_key(Self::ALL_IPS)
+            || self.listed_addresses().any(|entry| entry.is_none())
     }
 
     /// The platform of the images that its agent loads, for example `linux/amd64`.

@@ -1,4 +1,4 @@
-//! Reports all addresses of this host in the attribute `ip.others`. Published ports are open at
+//! Reports all addresses of this host in the attribute `ip.all`. Published ports are open at
 //! each of them, so other hosts have to know them to keep a project from another's protected port.
 
 use std::collections::BTreeSet;
@@ -32,7 +32,8 @@ pub(super) fn report(spec: watch::Sender<NodeSpec>) -> impl Future<Output = ()> 
     update(&spec, read());
     async move {
         if let Err(error) = follow(changes, &spec).await {
-            tracing::warn!(%error, "can't follow this host's addresses; restart the agent if they change");
+            tracing::warn!(%error, "can't follow this host's addresses; restart the agent");
+            spec.send_if_modified(|spec| set_attribute(spec, None));
         }
     }
 }
@@ -82,32 +83,30 @@ fn read() -> io::Result<BTreeSet<IpAddr>> {
 }
 
 fn update(spec: &watch::Sender<NodeSpec>, found: io::Result<BTreeSet<IpAddr>>) {
-    match found {
-        Ok(found) => drop(spec.send_if_modified(|spec| set_attribute(spec, &found))),
-        Err(error) => tracing::warn!(%error, "can't read this host's addresses"),
-    }
+    let found =
+        found.inspect_err(|error| tracing::warn!(%error, "can't read this host's addresses"));
+    spec.send_if_modified(|spec| set_attribute(spec, found.ok()));
 }
 
-/// Returns whether the attribute has changed.
-fn set_attribute(spec: &mut NodeSpec, found: &BTreeSet<IpAddr>) -> bool {
-    let advertised = spec.advertised_address().parse().ok();
-    let others = found.iter().filter(|ip| Some(**ip) != advertised).map(IpAddr::to_string);
-    let mut text = Vec::from_iter(others).join(",");
-    let before = spec.attributes.remove(NodeSpec::OTHER_IPS).unwrap_or_default();
-    if text.len() > NODE_TEXT_CHARS_MAX {
-        let fitting = &text[..NODE_TEXT_CHARS_MAX - NodeSpec::MORE_IPS.len()];
-        text.truncate(fitting.rfind(',').map_or(0, |last| last + 1));
+/// Without `found`, the attribute keeps its addresses, and says that there may be more. Returns
+/// whether it has changed.
+fn set_attribute(spec: &mut NodeSpec, found: Option<BTreeSet<IpAddr>>) -> bool {
+    let is_complete = found.is_some();
+    let mut all = found.unwrap_or_else(|| spec.other_addresses().collect());
+    all.extend(spec.advertised_address().parse::<IpAddr>());
+    let mut text = Vec::from_iter(all.iter().map(IpAddr::to_string)).join(",");
+    if !is_complete || text.len() > NODE_TEXT_CHARS_MAX {
+        text.push(',');
+        text.truncate(NODE_TEXT_CHARS_MAX - NodeSpec::MORE_IPS.len());
+        text.truncate(text.rfind(',').map_or(0, |last| last + 1));
         text += NodeSpec::MORE_IPS;
     }
-    // Servers would refuse the node.
-    if spec.attributes.len() >= NODE_ATTRIBUTES_MAX {
-        text.clear();
+    let before = spec.attributes.remove(NodeSpec::ALL_IPS);
+    // Servers would refuse a node with too many. Without this one, its addresses count as unknown.
+    if !text.is_empty() && spec.attributes.len() < NODE_ATTRIBUTES_MAX {
+        spec.attributes.insert(NodeSpec::ALL_IPS.to_owned(), text);
     }
-    let has_changed = text != before;
-    if !text.is_empty() {
-        spec.attributes.insert(NodeSpec::OTHER_IPS.to_owned(), text);
-    }
-    has_changed
+    spec.attributes.get(NodeSpec::ALL_IPS) != before.as_ref()
 }
 
 #[cfg(test)]
@@ -115,22 +114,42 @@ mod tests {
     use super::*;
     use crate::model::node::Node;
 
-    #[test]
-    fn the_attribute_has_the_other_addresses_as_far_as_they_fit() {
-        let mut spec = Node::example("n1").spec;
-        spec.address = "192.0.2.1".into();
-        let first = |count: u8| (1..=count).map(|last| IpAddr::from([192, 0, 2, last])).collect();
-        assert!(!set_attribute(&mut spec, &first(1)));
-        assert!(set_attribute(&mut spec, &first(3)));
-        assert!(!set_attribute(&mut spec, &first(3)));
-        assert_eq!(spec.attributes[NodeSpec::OTHER_IPS], "192.0.2.2,192.0.2.3");
+    fn first(count: u8) -> BTreeSet<IpAddr> {
+        (1..=count).map(|last| IpAddr::from([192, 0, 2, last])).collect()
+    }
 
-        assert!(set_attribute(&mut spec, &first(200)));
-        assert!(spec.attributes[NodeSpec::OTHER_IPS].len() <= NODE_TEXT_CHARS_MAX);
-        assert_eq!(spec.other_addresses().last(), Some([192, 0, 2, 94].into()));
+    fn node() -> NodeSpec {
+        NodeSpec { address: "192.0.2.1".into(), ..Node::example("n1").spec }
+    }
+
+    #[test]
+    fn the_attribute_has_the_addresses_as_far_as_they_fit() {
+        let mut spec = node();
+        assert!(set_attribute(&mut spec, Some(first(3))));
+        assert!(!set_attribute(&mut spec, Some(first(3))));
+        assert_eq!(spec.attributes[NodeSpec::ALL_IPS], "192.0.2.1,192.0.2.2,192.0.2.3");
+
+        assert!(set_attribute(&mut spec, Some(first(200))));
+        assert!(spec.attributes[NodeSpec::ALL_IPS].len() <= NODE_TEXT_CHARS_MAX);
+        assert_eq!(spec.other_addresses().last(), Some([192, 0, 2, 93].into()));
         assert!(spec.has_unknown_addresses());
 
-        assert!(set_attribute(&mut spec, &first(1)));
-        assert!(!spec.attributes.contains_key(NodeSpec::OTHER_IPS));
+        assert!(set_attribute(&mut spec, Some(first(0))));
+        assert_eq!(spec.attributes[NodeSpec::ALL_IPS], "192.0.2.1");
+        assert!(!spec.has_unknown_addresses());
+    }
+
+    #[test]
+    fn addresses_that_are_not_read_or_not_reported_count_as_unknown() {
+        let mut spec = node();
+        set_attribute(&mut spec, Some(first(2)));
+        assert!(set_attribute(&mut spec, None));
+        assert_eq!(spec.attributes[NodeSpec::ALL_IPS], "192.0.2.1,192.0.2.2,more");
+        assert!(spec.has_unknown_addresses());
+
+        spec.attributes =
+            (0..NODE_ATTRIBUTES_MAX).map(|at| (format!("a{at}"), "b".into())).collect();
+        assert!(!set_attribute(&mut spec, Some(first(1))));
+        assert!(spec.has_unknown_addresses());
     }
 }

@@ -17,7 +17,7 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 const NEW_HOSTS_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long the addresses of a name are used before it is looked up again.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
-/// The same for a name without an address, and for that of a node with a protected port.
+/// The same for a name without an address, and for a node with a protected port's number.
 const SHORT_INTERVAL: Duration = Duration::from_secs(5);
 /// So that names that time out don't hold back the others for long.
 const CONCURRENT_LOOKUPS: usize = 16;
@@ -68,16 +68,20 @@ pub(crate) async fn refresh_addresses(services: &Services) {
 /// The names that are looked up after the short interval.
 fn urgent_hosts(services: &Services) -> BTreeSet<String> {
     let mut hosts = services.named_hosts();
+    if hosts.is_empty() {
+        return hosts;
+    }
     let known = services.read();
-    let protected: BTreeSet<_> = known.protected_hosts().collect();
-    // The address of a protected port may have passed from a name to another node.
-    let has_protected_address =
-        |host: &str| known.addresses(host).iter().any(|ip| protected.contains(&*ip.to_string()));
-    hosts.retain(|host| {
-        known.is_unresolved(host)
-            || protected.contains(host.as_str())
-            || has_protected_address(host)
-    });
+    let mut sensitive: BTreeSet<_> = known.protected_ports().map(|port| &port.host).collect();
+    // If a name's address passes to the node of a protected port, requests for a replica with the
+    // same number would arrive at that port.
+    let numbers: BTreeSet<_> = known.protected_ports().map(|port| port.number).collect();
+    for replica in known.all_services().flat_map(|(.., service)| &service.replicas) {
+        if replica.ports.iter().any(|(_, number, _)| numbers.contains(&u32::from(*number))) {
+            sensitive.insert(&replica.host);
+        }
+    }
+    hosts.retain(|host| known.is_unresolved(host) || sensitive.contains(host));
     hosts
 }
 
@@ -139,26 +143,28 @@ mod tests {
     }
 
     #[test]
-    fn names_without_an_address_and_those_with_protected_ports_are_looked_up_soon() {
-        let on = |host: &str| v1::ServiceReplica { host: host.into(), ..Default::default() };
-        let ports = ["protected", "192.0.2.1"]
-            .map(|host| v1::ProtectedPort { host: host.into(), ..Default::default() })
-            .into();
+    fn names_without_an_address_and_those_with_a_protected_number_are_looked_up_soon() {
+        let on = |(host, number): (&str, u32)| v1::ServiceReplica {
+            host: host.into(),
+            ports: vec![v1::ReplicaPort { number, ..Default::default() }],
+            ..Default::default()
+        };
+        let ports = vec![v1::ProtectedPort { host: "protected".into(), number: 2, scope: 0 }];
         let web = v1::Service {
-            replicas: ["known", "new", "failed", "protected", "192.0.2.1"].map(on).into(),
+            replicas: [("known", 1), ("new", 1), ("failed", 1), ("same", 2), ("192.0.2.1", 2)]
+                .map(on)
+                .into(),
             protected: Some(v1::ProtectedAddresses { ports, ..Default::default() }),
             ..Default::default()
         };
         let services = Services::default();
         services.apply(v1::Services { services: vec![web], ..Default::default() });
-        for host in ["known", "protected"] {
+        for host in ["known", "protected", "same"] {
             services.put_addresses(host.into(), vec![[192, 0, 2, 2].into()]);
         }
         for host in ["known", "failed"] {
             services.put_addresses(host.into(), Vec::new());
         }
-        assert_eq!(Vec::from_iter(urgent_hosts(&services)), ["failed", "new", "protected"]);
-        services.put_addresses("known".into(), vec![[192, 0, 2, 1].into()]);
-        assert!(urgent_hosts(&services).contains("known"));
+        assert_eq!(Vec::from_iter(urgent_hosts(&services)), ["failed", "new", "protected", "same"]);
     }
 }

@@ -76,6 +76,15 @@ impl ServiceCatalog {
         Some(SocketAddr::new(ip, number))
     }
 
+    /// Whether a ready replica publishes this port at the address that its node advertises.
+    fn is_replica_port(&self, ip: IpAddr, port: u16) -> bool {
+        let mut replicas = self.all_services().flat_map(|(.., service)| &service.replicas);
+        replicas.any(|replica| {
+            replica.ports.iter().any(|(_, number, host)| *number == port && host.is_none())
+                && replica.host.parse() == Ok(ip)
+        })
+    }
+
     /// Whether an address leads to a node, whose published ports are open at all its addresses.
     fn leads_to(&self, ip: IpAddr, port: &v1::ProtectedPort) -> bool {
         let node = self.addresses(&port.host);
@@ -127,6 +136,9 @@ impl Services {
                         outcome = Err(EgressError::UnresolvedNode(port.host.clone()));
                     }
                 }
+            }
+            if outcome.is_err() && known.is_replica_port(ip, to.port()) {
+                return Ok(());
             }
             outcome
         })
@@ -195,6 +207,16 @@ mod tests {
         );
         assert_eq!(check("blog", "203.0.113.2:8001"), Ok(()));
         assert_eq!(check("bank", "203.0.113.2:8000"), Ok(()));
+
+        // Another node's replica is known to have this address and number.
+        let ports = vec![v1::ReplicaPort { number: 8000, ..Default::default() }];
+        let replica =
+            v1::ServiceReplica { host: "203.0.113.2".into(), ports, ..Default::default() };
+        let auth =
+            v1::Service { project: "blog".into(), replicas: vec![replica], ..Default::default() };
+        services.apply(v1::Services { services: vec![auth], ..Default::default() });
+        assert_eq!(check("blog", "203.0.113.2:8000"), Ok(()));
+        assert!(check("blog", "203.0.113.3:8000").is_err());
     }
 
     #[test]

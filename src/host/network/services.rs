@@ -198,10 +198,10 @@ impl ServiceCatalog {
         hosts.map(|host| host.trim_matches(['[', ']']))
     }
 
-    /// The hosts that have a protected port.
-    pub(crate) fn protected_hosts(&self) -> impl Iterator<Item = &str> {
+    /// The protected ports of all services.
+    pub(crate) fn protected_ports(&self) -> impl Iterator<Item = &v1::ProtectedPort> {
         let all = self.all_services().filter_map(|(_, _, service)| service.protected.as_ref());
-        all.flat_map(|of_job| &of_job.ports).map(|port| port.host.as_str())
+        all.flat_map(|of_job| &of_job.ports)
     }
 
     fn named_hosts(&self) -> BTreeSet<String> {
@@ -209,7 +209,7 @@ impl ServiceCatalog {
             self.nodes().into_iter().chain(self.server_hosts()).chain([self.leader.as_str()]);
         let not_ready = self.all_services().flat_map(|(_, _, service)| &service.not_ready);
         let hosts = hosts.chain(not_ready.map(|replica| replica.host.as_str()));
-        let hosts = hosts.chain(self.protected_hosts());
+        let hosts = hosts.chain(self.protected_ports().map(|port| port.host.as_str()));
         let hosts = hosts.chain(self.node_names.iter().map(String::as_str));
         hosts.filter(|host| is_host_name(host)).map(str::to_owned).collect()
     }

@@ -94,10 +94,9 @@ fn an_agent_reports_the_addresses_that_its_host_gets_and_loses() {
     cluster.agent("n1", &["--runtime", "process"]);
     let expect = |addresses: &str| {
         wait_until(addresses, LONG, || {
-            let node =
-                cluster.orch(&["node", "status", "n1", "-o", "json"]).ok().json().to_string();
-            let attribute = format!("\"ip.others\":\"{addresses}\"");
-            if node.contains(&attribute) { Ok(()) } else { Err(node) }
+            let node = cluster.orch(&["node", "status", "n1", "-o", "json"]).ok().json();
+            let all = format!("{},{addresses}", node["address"].as_str().unwrap());
+            if node["attributes"]["ip.all"] == all { Ok(()) } else { Err(node.to_string()) }
         });
     };
     expect("192.0.2.1");

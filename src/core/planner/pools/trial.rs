@@ -53,7 +53,7 @@ fn expected_node(spec: &PoolSpec, status: &PoolStatus, name: &NodeName) -> NodeS
     node.attributes.insert("hostname".to_owned(), name.to_string());
     // Its agent will report an address, so that no proxy has to resolve its name.
     node.attributes.insert(NodeSpec::IP.to_owned(), "0.0.0.0".to_owned());
-    node.attributes.remove(NodeSpec::OTHER_IPS);
+    node.attributes.remove(NodeSpec::ALL_IPS);
     NodeSpec { name: name.clone(), address: name.to_string(), ..node }
 }
 

@@ -35,8 +35,7 @@ pub enum EgressError {
     /// The client's filter can't tell whether the address is one of the node with this host.
     #[error(
         "not all addresses of the node {0} are known, so orch can't rule out that this is a \
-         protected port of that node; use another port, or if the node is known only by name, \
-         start its agent with an IP address in --address"
+         protected port of that node; use another port, or see: orch help network-reference"
     )]
     UnresolvedNode(String),
     #[error("the answer has more than {0} bytes")]

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::projects::{all_projects, project_hosts, protected_addresses};
 use crate::limits::SERVICES_BYTES;
+use crate::model::allocation::AllocStatus;
 use crate::model::expose::ExposeSpec;
 use crate::model::job::Protocol;
 use crate::model::marathon::LABEL_ID;
@@ -30,8 +31,10 @@ pub(crate) fn add_affected(state: &State, event: &Event, jobs: &mut BTreeSet<Job
             }
         }
         Event::NodeChanged { node, .. } => {
-            let live = state.allocs_on(node).filter(|alloc| !alloc.ended());
-            jobs.extend(live.map(|alloc| alloc.job.clone()));
+            let allocs = state.allocs_on(node);
+            let running =
+                allocs.filter(|alloc| !alloc.ended() || alloc.status == AllocStatus::Lost);
+            jobs.extend(running.map(|alloc| alloc.job.clone()));
         }
         // With `own_ids`, names of Mesos-DNS pass between its apps and those of other projects.
         Event::ProjectChanged {
