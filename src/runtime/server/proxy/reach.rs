@@ -41,8 +41,8 @@ enum ReachProblem {
     Behind,
     /// This server has no report of the proxy.
     Silent,
-    /// The proxy has ejected all replicas. `host` is a name that it has looked up for one of them.
-    Failing { host: Option<String> },
+    /// The proxy has ejected all replicas.
+    Failing,
     /// The proxy has no address for the node of a replica.
     Unresolved { host: String },
 }
@@ -69,15 +69,11 @@ impl ReachProblem {
                 "proxy {proxy} sends no reports to this server, and may miss changes of {jobs}; \
                  {LINK_REMEDY}, or if it is gone, run: orch proxy rm {proxy}"
             ),
-            Self::Failing { host } => {
-                let name = host.as_ref().map_or_else(String::new, |host| {
-                    format!(", and that its host resolves {host} to that node's address")
-                });
-                format!(
-                    "proxy {proxy} got no response from any replica of {jobs} at its last attempts; \
-                     see its log, and check the firewalls between its host and the nodes{name}"
-                )
-            }
+            Self::Failing => format!(
+                "proxy {proxy} got no response from any replica of {jobs} at its last attempts; \
+                 see its log, and check the firewalls between its host and the nodes; if a node is \
+                 known only by name, also check that name's address on the proxy's host"
+            ),
             Self::Unresolved { host } => format!(
                 "proxy {proxy} can't resolve the host name {host}, and so can't reach the \
                  replicas of {jobs}, or of an auth.forward service, on that node; add the name to \
@@ -214,9 +210,7 @@ impl<'s> ProxyReach<'s> {
                 Confirmation::Overdue if proxy.report.is_none() => Some(ReachProblem::Silent),
                 Confirmation::Overdue => Some(ReachProblem::Behind),
                 Confirmation::Received if access.is_none() && is_failing => {
-                    let nodes = self.state.live_of(&id).filter_map(|it| self.state.node(&it.node));
-                    let host = nodes.filter_map(|node| node.unaddressed_name()).min();
-                    Some(ReachProblem::Failing { host: host.map(str::to_owned) })
+                    Some(ReachProblem::Failing)
                 }
                 Confirmation::Received | Confirmation::Awaited => None,
             };

@@ -3,10 +3,9 @@
 use super::*;
 use crate::model::cluster_network::SUPPORT_ATTRIBUTE;
 use crate::model::expose::ServicePort;
-use crate::model::node::NodeSpec;
 use crate::model::proxy::PortReport;
+use crate::state::Command;
 use crate::state::proxies::ProxyChange;
-use crate::state::{Command, Placement, Placements};
 use crate::tests::apply;
 
 const NETWORK: &str = "networks: { shop: { scope: cluster } }";
@@ -96,31 +95,6 @@ fn a_change_is_awaited_and_then_overdue_until_the_proxy_reports_it() {
     assert_starts(&within(Duration::ZERO).of_job(&job), &[]);
     put(&reports, ProxyStatus { failing: vec![job.id()], ..report("p1", None, &state) });
     assert_starts(&within(Duration::ZERO).of_job(&job), &["p1 got no response"]);
-}
-
-#[test]
-fn the_warning_of_a_failing_proxy_has_the_name_that_may_resolve_to_a_wrong_address() {
-    let mut state = cluster();
-    let job = web("");
-    let spec = NodeSpec { address: "n2.example".to_owned(), ..Node::example("n2").spec };
-    let mut rows = Placements::default();
-    rows.push(Placement {
-        job: job.id(),
-        version: 1,
-        index: 0,
-        node: spec.name.clone(),
-        ports: vec![25_000],
-        gpus: Vec::new(),
-        previous: None,
-        step: None,
-    });
-    apply(&mut state, Command::RegisterNode { spec });
-    apply(&mut state, Command::SubmitJob { spec: job.clone().into(), if_version: None });
-    apply(&mut state, Command::Place(Box::new(rows)));
-    let reports = ProxyReports::default();
-    put(&reports, ProxyStatus { failing: vec![job.id()], ..report("p1", None, &state) });
-    let found = ProxyReach::new(&reports, &state, Timestamp(0)).of_job(&job);
-    assert!(found[0].contains("resolves n2.example"), "{found:?}");
 }
 
 #[test]
