@@ -364,6 +364,11 @@ impl Services {
             changed.all = true;
             self.new_hosts.notify_one();
         }
+        // A replica on a named node may have the number of a protected port.
+        let mut replicas = message.services.iter().flat_map(|one| &one.replicas);
+        if replicas.any(|one| known.node_names.contains(&one.host)) {
+            self.new_hosts.notify_one();
+        }
         let into = list.as_mut().unwrap_or(&mut *known);
         message.services.into_iter().for_each(|service| into.put(service));
         into.put_hosts(message.hosts);

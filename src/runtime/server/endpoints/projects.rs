@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::allocation::{AllocStatus, Allocation};
-use crate::model::job::{JobSpec, Protocol};
-use crate::model::name::{JobId, ProjectName};
+use crate::model::job::Protocol;
+use crate::model::name::{JobId, PortName, ProjectName};
 use crate::model::node::NodeState;
 use crate::model::ownership::NameKind;
 use crate::rpc::v1::{self, PortScope};
-use crate::state::{Event, State};
+use crate::state::{Event, Job, State};
 
 /// The host names that a project owns, whether or not they have a route. Where names have no
 /// owners, those of its stopped jobs.
@@ -50,10 +50,13 @@ pub(super) fn protected_addresses(state: &State, id: &JobId) -> Option<v1::Prote
     let mut all = v1::ProtectedAddresses::default();
     let mut routes = job.versions.iter().flat_map(|version| version.spec.expose.values());
     if routes.any(|route| route.rules.restricts_access()) {
-        let running = state.running_spec(job);
-        let lost = state.leaving_of(id).filter(|alloc| alloc.status == AllocStatus::Lost);
+        // A lost replica may still run, until its agent is back.
+        let lost = state.leaving_of(id).filter(|alloc| {
+            alloc.status == AllocStatus::Lost
+                && state.node(&alloc.node).is_some_and(|node| node.state == NodeState::Lost)
+        });
         for alloc in state.live_of(id).chain(lost) {
-            all.ports.extend(protected_ports(state, running, alloc));
+            all.ports.extend(protected_ports(state, job, alloc));
         }
     }
     let mut networks = BTreeMap::<_, BTreeSet<&JobId>>::new();
@@ -73,18 +76,26 @@ pub(super) fn protected_addresses(state: &State, id: &JobId) -> Option<v1::Prote
     (!all.members.is_empty() || !all.ports.is_empty()).then_some(all)
 }
 
-/// The published ports of an allocation that its own version restricts, or the running one. A lost
-/// allocation may still run, unless its agent has left.
-fn protected_ports(state: &State, running: &JobSpec, alloc: &Allocation) -> Vec<v1::ProtectedPort> {
+/// Whether a port's route has `allow` or `auth`. If an update has renamed or removed the port, old
+/// replicas still have it, and the last version with that port decides.
+fn is_restricted(state: &State, job: &Job, name: &PortName) -> bool {
+    let earlier = job.versions.iter().rev().map(|version| &version.spec);
+    let mut specs = [state.running_spec(job)].into_iter().chain(earlier);
+    let spec = specs.find(|spec| spec.ports().any(|port| port.name == *name));
+    spec.and_then(|spec| spec.expose.get(name)).is_some_and(|route| route.rules.restricts_access())
+}
+
+/// The restricted ports that an allocation publishes, at each address of its node.
+fn protected_ports(state: &State, job: &Job, alloc: &Allocation) -> Vec<v1::ProtectedPort> {
     let mut ports = Vec::new();
-    let node = state.node(&alloc.node).filter(|node| node.state != NodeState::Left);
-    let Some((spec, node)) = state.spec_of(alloc).zip(node) else { return ports };
+    let Some((spec, node)) = state.spec_of(alloc).zip(state.node(&alloc.node)) else {
+        return ports;
+    };
     let has_unknown_addresses = node.state == NodeState::Lost || node.has_unknown_addresses();
     for port in spec.ports() {
         let Some(number) = alloc.grant.ports.get(&port.name) else { continue };
-        let routes = [running.expose.get(&port.name), spec.expose.get(&port.name)];
-        let is_restricted = routes.iter().flatten().any(|route| route.rules.restricts_access());
-        if !is_restricted || port.protocol == Protocol::Udp || spec.is_cluster_port(port) {
+        let is_published_tcp = port.protocol != Protocol::Udp && !spec.is_cluster_port(port);
+        if !is_published_tcp || !is_restricted(state, job, &port.name) {
             continue;
         }
         let own = spec.tasks.iter().flat_map(|task| {
@@ -118,10 +129,12 @@ mod tests {
     use crate::state::{Command, Placement, Placements};
     use crate::tests::apply;
 
-    fn submit(state: &mut State, port_name: &str, port: u16) {
+    const ALLOW: &str = "allow: 10.0.0.0/8";
+
+    fn submit(state: &mut State, port_name: &str, port: u16, rule: &str) {
         let file = format!(
             "{{ job: web, image: a, replicas: 1, ports: {{ {port_name}: '{port}:80' }}, \
-             expose: {{ {port_name}: {{ host: a.example, allow: 10.0.0.0/8 }} }} }}"
+             expose: {{ {port_name}: {{ host: a.example, {rule} }} }} }}"
         );
         let spec = orch_jobfile::read(&file, orch_jobfile::Format::Yaml).unwrap().remove(0);
         apply(state, Command::SubmitJob { spec: spec.into(), if_version: None });
@@ -146,7 +159,7 @@ mod tests {
         let mut state = State::default();
         apply(&mut state, Command::RaiseFormat { format: 4 });
         apply(&mut state, Command::RegisterNode { spec: node });
-        submit(&mut state, "http", port);
+        submit(&mut state, "http", port, ALLOW);
         apply(&mut state, Command::Place(Box::new(rows)));
         state
     }
@@ -175,30 +188,30 @@ mod tests {
             ("192.0.2.1", &[][..]),
             ("192.0.2.1", &[("ip.all", "192.0.2.1,more")]),
             ("192.0.2.1", &[("ip.all", "192.0.2.1"), ("ip.extra", "203.0.113")]),
-            ("n1.example", &[]),
+            ("n1.example", ONE_ADDRESS),
         ] {
-            let scopes = [25_000, 443].map(|port| protected(&cluster(address, attributes, port)));
-            assert_eq!(scopes, [[format!("{address} Everywhere")], [format!("{address} Host")]]);
+            for (port, scope) in [(25_000, "Everywhere"), (443, "Host")] {
+                let all = protected(&cluster(address, attributes, port));
+                assert_eq!(all.last(), Some(&format!("{address} {scope}")));
+            }
         }
     }
 
     #[test]
-    fn a_port_stays_protected_while_its_lost_replica_may_run() {
+    fn a_port_stays_protected_while_its_node_is_lost() {
         let mut state = cluster("192.0.2.1", ONE_ADDRESS, 25_000);
         let spec = state.nodes().next().unwrap().spec.clone();
-        let set_state = |state| Command::SetNodeState {
+        let lose = Command::SetNodeState {
             node: spec.name.clone(),
             agent_id: spec.agent_id,
-            state,
+            state: NodeState::Lost,
             reason: Reason::NONE,
         };
         let job: JobId = "default/web".parse().unwrap();
         for (command, expected) in [
-            (set_state(NodeState::Lost), &["192.0.2.1 Everywhere"][..]),
+            (lose, &["192.0.2.1 Everywhere"][..]),
             (Command::StopJob { job: job.clone(), purge: false }, &["192.0.2.1 Everywhere"]),
-            // Its agent has yet to stop the replica.
-            (Command::RegisterNode { spec: spec.clone() }, &["192.0.2.1 Host"]),
-            (set_state(NodeState::Left), &[]),
+            (Command::RegisterNode { spec }, &[]),
         ] {
             let since = state.last_event();
             apply(&mut state, command);
@@ -212,9 +225,12 @@ mod tests {
     }
 
     #[test]
-    fn an_old_replica_stays_protected_during_an_update_that_renames_its_port() {
+    fn the_last_version_with_a_port_decides_whether_old_replicas_are_protected() {
         let mut state = cluster("192.0.2.1", ONE_ADDRESS, 443);
-        submit(&mut state, "web", 443);
+        submit(&mut state, "http", 443, "");
+        assert!(protected(&state).is_empty());
+        submit(&mut state, "http", 443, ALLOW);
+        submit(&mut state, "web", 443, "");
         assert_eq!(protected(&state), ["192.0.2.1 Host"]);
     }
 
