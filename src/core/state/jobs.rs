@@ -259,6 +259,12 @@ impl Job {
         !self.stopped && self.outcome.is_none()
     }
 
+    /// Whether one of its versions has a route with `allow` or `auth`.
+    pub fn has_restricted_route(&self) -> bool {
+        let mut routes = self.versions.iter().flat_map(|version| version.spec.expose.values());
+        routes.any(|route| route.rules.restricts_access())
+    }
+
     /// The desired number of replicas of a service or batch job; a system job depends on the nodes
     /// instead.
     pub fn replicas(&self) -> u32 {

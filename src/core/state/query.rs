@@ -9,13 +9,13 @@ use super::certificates::CertificateTable;
 
 use super::znodes::{ZkImport, ZnodeTree};
 use super::{EventRecord, Job, Stamp, State, snapshot};
-use crate::model::allocation::{Allocation, Assignment, Desired};
+use crate::model::allocation::{AllocStatus, Allocation, Assignment, Desired};
 use crate::model::capability::Capability;
 use crate::model::fetch::MESOS_SANDBOX;
 use crate::model::gpu::GpuUse;
 use crate::model::job::{JobSpec, Protocol, TaskSpec};
 use crate::model::name::{AllocId, JobId, NodeName, ProjectName, ServerName};
-use crate::model::node::Node;
+use crate::model::node::{Node, NodeState};
 use crate::model::ownership::NameKind;
 use crate::model::project::isolated;
 use crate::model::resources::Resources;
@@ -222,6 +222,12 @@ impl State {
     /// The number of those that are not ready, or are being moved or stopped.
     pub fn unsteady_count(&self, job: &JobId) -> usize {
         self.job_allocs.get(job).map_or(0, |row| row.unsteady)
+    }
+
+    /// Whether an allocation counts as ended only because its node is lost, and may still run.
+    pub fn is_on_lost_node(&self, alloc: &Allocation) -> bool {
+        alloc.status == AllocStatus::Lost
+            && self.node(&alloc.node).is_some_and(|node| node.state == NodeState::Lost)
     }
 
     /// An allocation.

@@ -185,6 +185,37 @@ fn after_many_scalings_there_is_still_a_version_to_go_back_to() {
 }
 
 #[test]
+fn a_lost_replica_with_a_restricted_route_is_remembered_until_its_node_is_back() {
+    for (rule, kept) in [("", 0), ("allow: 10.0.0.0/8", 1)] {
+        let file = format!(
+            "{{ job: web, image: a, replicas: 1, ports: {{ http: 80 }}, \
+             expose: {{ http: {{ host: a.example, {rule} }} }} }}"
+        );
+        let mut cluster = Cluster::new(2);
+        cluster.apply(Command::RaiseFormat { format: crate::state::format::FORMAT });
+        cluster.submit(orch_jobfile::read(&file, orch_jobfile::Format::Yaml).unwrap().remove(0));
+        cluster.settle();
+        let node = cluster.running("web")[0].node.clone();
+        cluster.silent.insert(node.clone());
+        cluster.now = cluster.now + Millis::from_secs(11);
+        cluster.settle();
+        cluster.apply(Command::ScaleJob { job: "web".parse().unwrap(), replicas: 0 });
+        cluster.settle();
+        for _ in 0..2 {
+            cluster.now = cluster.now + Millis(ENDED_ALLOCATION_KEPT_MS);
+            cluster.settle();
+        }
+        assert_eq!(cluster.state.allocs().count(), kept, "{rule}");
+
+        cluster.silent.clear();
+        let spec = cluster.state.node(&node).unwrap().spec.clone();
+        cluster.apply(Command::RegisterNode { spec });
+        cluster.settle();
+        assert_eq!(cluster.state.allocs().count(), 0);
+    }
+}
+
+#[test]
 fn a_batch_job_that_is_over_is_forgotten_bit_by_bit() {
     let mut cluster = Cluster::new(3);
     let kind = JobKind::Batch { timeout: None, completions: 30, parallelism: 30, retries: 0 };

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::model::allocation::{AllocStatus, Allocation};
+use crate::model::allocation::Allocation;
 use crate::model::job::Protocol;
 use crate::model::name::{JobId, PortName, ProjectName};
 use crate::model::node::NodeState;
@@ -48,13 +48,8 @@ pub(super) fn changed_projects(state: &State, since: u64) -> BTreeSet<ProjectNam
 pub(super) fn protected_addresses(state: &State, id: &JobId) -> Option<v1::ProtectedAddresses> {
     let job = state.job(id)?;
     let mut all = v1::ProtectedAddresses::default();
-    let mut routes = job.versions.iter().flat_map(|version| version.spec.expose.values());
-    if routes.any(|route| route.rules.restricts_access()) {
-        // A lost replica may still run, until its agent is back.
-        let lost = state.leaving_of(id).filter(|alloc| {
-            alloc.status == AllocStatus::Lost
-                && state.node(&alloc.node).is_some_and(|node| node.state == NodeState::Lost)
-        });
+    if job.has_restricted_route() {
+        let lost = state.leaving_of(id).filter(|alloc| state.is_on_lost_node(alloc));
         for alloc in state.live_of(id).chain(lost) {
             all.ports.extend(protected_ports(state, job, alloc));
         }
