@@ -160,7 +160,8 @@ fn sighup_applies_what_can_change_and_an_invalid_file_changes_nothing() {
             if log.contains(logged) { Ok(()) } else { Err(log) }
         });
     };
-    let good = "attr = { zone = 'b' }\ncpu = 3\nnode_timeout = '1m'\n";
+    reload("attr = { 'ip.extra' = '192.0.2.1 192.0.2.620' }\n", "192.0.2.620");
+    let good = "attr = { zone = 'b', 'ip.all' = 'own' }\ncpu = 3\nnode_timeout = '1m'\n";
     reload(good, "these settings need a restart: node_timeout");
     reload("cpu = 'many'\n", "all settings stay as they are");
     orch(&["config", "check", "--config", &path]).code(2).says(&[&path, "many"]);
@@ -172,6 +173,9 @@ fn sighup_applies_what_can_change_and_an_invalid_file_changes_nothing() {
         let is_new = node.contains(r#""zone":"b""#) && node.contains("3000");
         if is_new && !node.contains(r#""old""#) { Ok(()) } else { Err(node) }
     });
+    let node = http.get("/v1/nodes/s1").text();
+    assert!(node.contains(r#""ip.all""#) && !node.contains(r#""own""#), "{node}");
+    assert!(cluster.log("s1").contains("the attribute ip.all is ignored"));
     wait_until("the limit to apply", SHORT, || {
         let is_limited = (0..50).any(|_| http.get("/v1/jobs").status == 429);
         if is_limited { Ok(()) } else { Err("none was refused".to_owned()) }

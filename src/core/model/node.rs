@@ -97,11 +97,19 @@ impl NodeSpec {
         (is_name && !self.is_simulated()).then_some(advertised)
     }
 
-    /// The entries of the lists of addresses; none for one that is no address.
-    fn listed_addresses(&self) -> impl Iterator<Item = Option<std::net::IpAddr>> {
+    /// The addresses in the value of [`Self::ALL_IPS`] or [`Self::EXTRA_IPS`]. An error is an entry
+    /// that is not an address.
+    pub fn read_addresses(list: &str) -> impl Iterator<Item = Result<std::net::IpAddr, &str>> {
+        let entries = list.split([',', ' ']).filter(|entry| !entry.is_empty());
+        entries.map(|entry| match entry.parse::<std::net::IpAddr>() {
+            Ok(address) => Ok(address.to_canonical()),
+            Err(_) => Err(entry),
+        })
+    }
+
+    fn listed_addresses(&self) -> impl Iterator<Item = Result<std::net::IpAddr, &str>> {
         let lists = [Self::ALL_IPS, Self::EXTRA_IPS].map(|key| self.attributes.get(key));
-        let entries = lists.into_iter().flatten().flat_map(|list| list.split([',', ' ']));
-        entries.filter(|entry| !entry.is_empty()).map(|entry| entry.parse().ok())
+        lists.into_iter().flatten().flat_map(|list| Self::read_addresses(list))
     }
 
     /// The node's known addresses besides the advertised one.
@@ -114,7 +122,7 @@ impl NodeSpec {
     pub fn has_unknown_addresses(&self) -> bool {
         self.unaddressed_name().is_some()
             || !self.attributes.contains_key(Self::ALL_IPS)
-            || self.listed_addresses().any(|entry| entry.is_none())
+            || self.listed_addresses().any(|entry| entry.is_err())
     }
 
     /// The platform of the images that its agent loads, for example `linux/amd64`.

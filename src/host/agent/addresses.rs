@@ -1,7 +1,7 @@
 //! Reports all addresses of this host in the attribute `ip.all`. Published ports are open at
 //! each of them, so other hosts have to know them to keep a project from another's protected port.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::IpAddr;
 use std::os::fd::OwnedFd;
@@ -35,6 +35,20 @@ pub(super) fn report(spec: watch::Sender<NodeSpec>) -> impl Future<Output = ()> 
             tracing::warn!(%error, "can't follow this host's addresses; restart the agent");
             spec.send_if_modified(|spec| set_attribute(spec, None));
         }
+    }
+}
+
+/// Warns of an operator's attributes that don't have the effect which their names suggest.
+pub(super) fn warn_of_attributes(attributes: &BTreeMap<String, String>) {
+    if attributes.contains_key(NodeSpec::ALL_IPS) {
+        tracing::warn!("the attribute ip.all is ignored, because the agent sets it; use ip.extra");
+    }
+    let extra = attributes.get(NodeSpec::EXTRA_IPS).map_or("", String::as_str);
+    if let Some(entry) = NodeSpec::read_addresses(extra).find_map(Result::err) {
+        tracing::warn!(
+            "{entry:?} in the attribute ip.extra is not an IP address; until you correct it, other \
+             projects can't call the numbers of this node's protected ports at any address"
+        );
     }
 }
 

@@ -164,6 +164,7 @@ async fn run_agent(
 ) -> Result<(), AgentError> {
     let clock = env.clock.clone();
     facts::validate_config(&config)?;
+    crate::addresses::warn_of_attributes(&config.attributes);
     let store = Arc::new(AgentStore::open(&config.data_dir)?);
     crate::backups::remove_leftovers(&config.data_dir);
     let mut identity = store.identity(|| clock.random())?;

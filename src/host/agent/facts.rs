@@ -61,6 +61,7 @@ pub fn validate_config(config: &Config) -> Result<(), AgentError> {
 pub(super) fn node_spec(config: &Config, agent_id: u64) -> NodeSpec {
     let mut attributes = attributes(config);
     attributes.extend(config.attributes.clone());
+    attributes.remove(NodeSpec::ALL_IPS);
     NodeSpec {
         name: config.name.clone(),
         agent_id,

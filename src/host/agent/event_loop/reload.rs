@@ -35,10 +35,12 @@ impl EventLoop {
             tracing::error!("the node keeps its settings: {error}");
             return;
         }
+        crate::addresses::warn_of_attributes(&config.attributes);
         self.spec.send_if_modified(|spec| {
             let old_spec = spec.clone();
             let new = facts::node_spec(&config, spec.agent_id);
-            spec.attributes.retain(|key, _| !before.attributes.contains_key(key));
+            spec.attributes
+                .retain(|key, _| key == NodeSpec::ALL_IPS || !before.attributes.contains_key(key));
             spec.attributes.extend(new.attributes);
             (spec.class, spec.resources) = (new.class, new.resources);
             *spec != old_spec

@@ -17,7 +17,7 @@ pub(super) enum SandboxFileError {
     InvalidUrl(String),
     #[error(transparent)]
     Request(EgressError),
-    #[error("link-local addresses are refused; use another address")]
+    #[error("link-local, multicast and unspecified addresses are refused; use another address")]
     LinkLocal,
     #[error(
         "it has a link-local or loopback address, which the container could not reach; use an \

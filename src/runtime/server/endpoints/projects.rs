@@ -170,7 +170,7 @@ mod tests {
     #[test]
     fn a_port_is_protected_at_all_addresses_of_its_node() {
         let attributes =
-            [("ip.all", "192.0.2.1,fd00::1"), ("ip.extra", "203.0.113.1, 203.0.113.2")];
+            [("ip.all", "192.0.2.1,fd00::1"), ("ip.extra", "203.0.113.1, ::ffff:203.0.113.2")];
         assert_eq!(
             protected(&cluster("192.0.2.1", &attributes, 25_000)),
             ["fd00::1 Address", "203.0.113.1 Address", "203.0.113.2 Address", "192.0.2.1 Host"]
