@@ -166,11 +166,12 @@ fn sighup_applies_what_can_change_and_an_invalid_file_changes_nothing() {
     reload("cpu = 'many'\n", "all settings stay as they are");
     orch(&["config", "check", "--config", &path]).code(2).says(&[&path, "many"]);
     let limited = format!("{good}address_rate_limit = 5\nlog = 'info,orch::api=debug'\n");
-    reload(&limited, "changed log, address_rate_limit");
+    let limited = limited.replace("'b'", "'c'");
+    reload(&limited, "log, address_rate_limit");
     let http = cluster.http("s1");
     wait_until("the node to change", SHORT, || {
         let node = http.get("/v1/nodes/s1").text();
-        let is_new = node.contains(r#""zone":"b""#) && node.contains("3000");
+        let is_new = node.contains(r#""zone":"c""#) && node.contains("3000");
         if is_new && !node.contains(r#""old""#) { Ok(()) } else { Err(node) }
     });
     let node = http.get("/v1/nodes/s1").text();
