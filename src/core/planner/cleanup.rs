@@ -42,8 +42,8 @@ pub(super) fn plan(pass: &mut Pass<'_>, id: &JobId, job: &Job) {
     let live = pass.state.live_count(id);
     for alloc in pass.state.leaving_of(id).filter(|alloc| alloc.ended()) {
         changed_at = changed_at.max(alloc.changed_at);
-        // Other projects are kept from its ports for as long as it has a record.
-        if pass.state.is_on_lost_node(alloc) && job.has_restricted_route() {
+        // Without the record, other projects could call its ports.
+        if pass.state.may_run_on_lost_node(alloc) && job.has_restricted_route() {
             continue;
         }
         let unwanted = !job.active() || (has_places && alloc.index >= job.replicas());

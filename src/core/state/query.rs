@@ -224,10 +224,15 @@ impl State {
         self.job_allocs.get(job).map_or(0, |row| row.unsteady)
     }
 
-    /// Whether an allocation counts as ended only because its node is lost, and may still run.
-    pub fn is_on_lost_node(&self, alloc: &Allocation) -> bool {
-        alloc.status == AllocStatus::Lost
-            && self.node(&alloc.node).is_some_and(|node| node.state == NodeState::Lost)
+    /// Whether a node is known, and lost.
+    pub fn is_node_lost(&self, name: &NodeName) -> bool {
+        self.node(name).is_some_and(|node| node.state == NodeState::Lost)
+    }
+
+    /// Whether an allocation and its node are lost. An allocation of an earlier loss counts too,
+    /// because the node may have been lost again before its agent had stopped it.
+    pub fn may_run_on_lost_node(&self, alloc: &Allocation) -> bool {
+        alloc.status == AllocStatus::Lost && self.is_node_lost(&alloc.node)
     }
 
     /// An allocation.

@@ -46,8 +46,8 @@ pub(super) fn warn_of_attributes(attributes: &BTreeMap<String, String>) {
     let extra = attributes.get(NodeSpec::EXTRA_IPS).map_or("", String::as_str);
     if let Some(entry) = NodeSpec::read_addresses(extra).find_map(Result::err) {
         tracing::warn!(
-            "{entry:?} in the attribute ip.extra is not an IP address; until you correct it, other \
-             projects can't call the numbers of this node's protected ports at any address"
+            "{entry:?} in the attribute ip.extra is not a valid IP address; until you correct it, \
+             other projects can't call the numbers of this node's protected ports at any address"
         );
     }
 }

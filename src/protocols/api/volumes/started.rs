@@ -5,7 +5,6 @@ use std::time::Duration;
 use axum::http::StatusCode;
 
 use crate::control::{Caller, Context, Problem};
-use crate::model::node::NodeState;
 use crate::query::volumes::operations::row;
 use crate::rpc::AgentErrorCode;
 use crate::state::volumes::{
@@ -95,7 +94,7 @@ impl<'c> StartedOperation<'c> {
         if is_reached(one) {
             return Ok(Some(ObservedOperation { record: one.clone(), row: row(state, one) }));
         }
-        if state.node(&one.order.node).is_some_and(|node| node.state == NodeState::Lost) {
+        if state.is_node_lost(&one.order.node) {
             return Err(problem_of(one, row(state, one).message));
         }
         Ok(None)

@@ -49,7 +49,7 @@ pub(super) fn protected_addresses(state: &State, id: &JobId) -> Option<v1::Prote
     let job = state.job(id)?;
     let mut all = v1::ProtectedAddresses::default();
     if job.has_restricted_route() {
-        let lost = state.leaving_of(id).filter(|alloc| state.is_on_lost_node(alloc));
+        let lost = state.leaving_of(id).filter(|alloc| state.may_run_on_lost_node(alloc));
         for alloc in state.live_of(id).chain(lost) {
             all.ports.extend(protected_ports(state, job, alloc));
         }
@@ -72,12 +72,13 @@ pub(super) fn protected_addresses(state: &State, id: &JobId) -> Option<v1::Prote
 }
 
 /// Whether a port's route has `allow` or `auth`. If an update has renamed or removed the port, old
-/// replicas still have it, and the last version with that port decides.
+/// replicas still have it, and the last version with that port decides. If no such version is kept,
+/// the port counts as restricted.
 fn is_restricted(state: &State, job: &Job, name: &PortName) -> bool {
     let earlier = job.versions.iter().rev().map(|version| &version.spec);
     let mut specs = [state.running_spec(job)].into_iter().chain(earlier);
     let spec = specs.find(|spec| spec.ports().any(|port| port.name == *name));
-    spec.and_then(|spec| spec.expose.get(name)).is_some_and(|route| route.rules.restricts_access())
+    spec.is_none_or(|spec| spec.expose.get(name).is_some_and(|it| it.rules.restricts_access()))
 }
 
 /// The restricted ports that an allocation publishes, at each address of its node.
@@ -87,15 +88,17 @@ fn protected_ports(state: &State, job: &Job, alloc: &Allocation) -> Vec<v1::Prot
         return ports;
     };
     let has_unknown_addresses = node.state == NodeState::Lost || node.has_unknown_addresses();
-    for port in spec.ports() {
-        let Some(number) = alloc.grant.ports.get(&port.name) else { continue };
-        let is_published_tcp = port.protocol != Protocol::Udp && !spec.is_cluster_port(port);
-        if !is_published_tcp || !is_restricted(state, job, &port.name) {
+    for (name, number) in &alloc.grant.ports {
+        // The version of a lost allocation may no longer be kept.
+        let port = spec.ports().find(|port| port.name == *name);
+        let is_published_tcp =
+            port.is_none_or(|port| port.protocol != Protocol::Udp && !spec.is_cluster_port(port));
+        if !is_published_tcp || !is_restricted(state, job, name) {
             continue;
         }
         let own = spec.tasks.iter().flat_map(|task| {
-            let further = task.options.further_addresses.get(&port.name).into_iter().flatten();
-            task.options.addresses.get(&port.name).into_iter().chain(further)
+            let further = task.options.further_addresses.get(name).into_iter().flatten();
+            task.options.addresses.get(name).into_iter().chain(further)
         });
         // Every host has loopback addresses; the node's entry covers its own.
         let own = own.copied().filter(|ip| !ip.is_loopback());
@@ -119,6 +122,7 @@ fn protected_ports(state: &State, job: &Job, alloc: &Allocation) -> Vec<v1::Prot
 mod tests {
     use super::*;
     use crate::endpoints::convert::add_affected;
+    use crate::limits::JOB_VERSIONS_KEPT;
     use crate::model::node::Node;
     use crate::model::reason::Reason;
     use crate::state::{Command, Placement, Placements};
@@ -165,6 +169,16 @@ mod tests {
         all.ports.iter().map(|port| format!("{} {:?}", port.host, port.scope())).collect()
     }
 
+    fn lose_node(state: &State) -> Command {
+        let node = state.nodes().next().unwrap();
+        Command::SetNodeState {
+            node: node.name.clone(),
+            agent_id: node.agent_id,
+            state: NodeState::Lost,
+            reason: Reason::NONE,
+        }
+    }
+
     const ONE_ADDRESS: &[(&str, &str)] = &[("ip.all", "192.0.2.1")];
 
     #[test]
@@ -196,15 +210,9 @@ mod tests {
     fn a_port_stays_protected_while_its_node_is_lost() {
         let mut state = cluster("192.0.2.1", ONE_ADDRESS, 25_000);
         let spec = state.nodes().next().unwrap().spec.clone();
-        let lose = Command::SetNodeState {
-            node: spec.name.clone(),
-            agent_id: spec.agent_id,
-            state: NodeState::Lost,
-            reason: Reason::NONE,
-        };
         let job: JobId = "default/web".parse().unwrap();
         for (command, expected) in [
-            (lose, &["192.0.2.1 Everywhere"][..]),
+            (lose_node(&state), &["192.0.2.1 Everywhere"][..]),
             (Command::StopJob { job: job.clone(), purge: false }, &["192.0.2.1 Everywhere"]),
             (Command::RegisterNode { spec }, &[]),
         ] {
@@ -217,6 +225,18 @@ mod tests {
             }
             assert!(affected.contains(&job));
         }
+    }
+
+    #[test]
+    fn a_lost_replica_stays_protected_after_its_version_is_removed() {
+        let mut state = cluster("192.0.2.1", ONE_ADDRESS, 443);
+        let lose = lose_node(&state);
+        apply(&mut state, lose);
+        for port in (1..).take(JOB_VERSIONS_KEPT) {
+            submit(&mut state, "web", port, ALLOW);
+        }
+        assert!(state.job(&"default/web".parse().unwrap()).unwrap().version(1).is_none());
+        assert_eq!(protected(&state), ["192.0.2.1 Host"]);
     }
 
     #[test]

@@ -48,8 +48,7 @@ fn hash_rows<K: Ord + serde::Serialize, V: serde::Serialize>(
 
 /// Whether a node is lost, and was not revoked.
 fn may_return(state: &State, node: &NodeName) -> bool {
-    state.node(node).is_some_and(|known| known.state == NodeState::Lost)
-        && !state.is_node_revoked(node)
+    state.is_node_lost(node) && !state.is_node_revoked(node)
 }
 
 #[derive(Debug, Default)]

@@ -30,8 +30,7 @@ pub fn row(state: &State, one: &OperationRecord) -> OperationRow {
         },
         project: project.to_string(),
         node: node.to_string(),
-        node_lost: one.phase.is_open()
-            && state.node(node).is_some_and(|it| it.state == NodeState::Lost),
+        node_lost: one.phase.is_open() && state.is_node_lost(node),
         by: by.clone(),
         volumes: volumes.iter().map(|part| volume_row(one, part)).collect(),
         status: match one.phase {

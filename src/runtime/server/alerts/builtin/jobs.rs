@@ -12,7 +12,6 @@ use crate::model::expression::Value;
 use crate::model::incident::TaskFailure;
 use crate::model::job::{JobKind, UpdateStrategy};
 use crate::model::name::{JobId, NodeName};
-use crate::model::node::NodeState;
 use crate::model::run::{RunId, RunStatus};
 use crate::model::time::Millis;
 use crate::model::volume_move::MovePhase;
@@ -43,10 +42,6 @@ fn is_long_running(job: &Job) -> bool {
     matches!(job.kind(), JobKind::Service { replicas: 1.. } | JobKind::System)
 }
 
-fn is_lost(state: &State, node: &NodeName) -> bool {
-    state.node(node).is_some_and(|node| node.state == NodeState::Lost)
-}
-
 fn is_stable(input: &RuleInput, alloc: &Allocation) -> bool {
     alloc.available() && input.now.since(alloc.ready_since) >= STABLE_AFTER
 }
@@ -55,7 +50,7 @@ fn is_stable(input: &RuleInput, alloc: &Allocation) -> bool {
 /// the replica is rescheduled, unless the loss of that node would hide failures elsewhere.
 fn failure_on(input: &RuleInput, id: &JobId, node: &NodeName) -> Condition {
     let first = input.firing_for(id).and_then(|one| one.label(INSTANCE).parse::<NodeName>().ok());
-    let first = first.filter(|first| !is_lost(&input.state, first));
+    let first = first.filter(|first| !input.state.is_node_lost(first));
     Condition::of_job(id).with(INSTANCE, first.as_ref().unwrap_or(node).as_str())
 }
 
@@ -66,7 +61,7 @@ fn shortage(input: &RuleInput, id: &JobId) -> Condition {
     let lost = state.allocs_of(id).find(|alloc| {
         !began_before
             && (alloc.status == AllocStatus::Lost || alloc.disconnected_at.is_some())
-            && is_lost(state, &alloc.node)
+            && state.is_node_lost(&alloc.node)
             && state
                 .newest_of(id)
                 .find(|other| other.index == alloc.index)
