@@ -20,6 +20,9 @@ fn a_database_never_has_two_writers() {
         shell.write(&format!("{name}.yaml"), &file);
     }
     shell.run("orch run db.yaml").ok().says(&["with start-first, two allocations"]);
+    // A disk is recognized on another node by its identity, which a restore records for certain.
+    shell.run("orch stop db --wait; orch volume save data a; orch volume restore data a").ok();
+    shell.run("orch start db").ok();
     shell.run("orch run --detach pg.yaml").ok();
     shell.wait("orch status pg | grep 'has a PostgreSQL database, and db.0 .* is its writer'");
     shell.wait("orch status db | grep 'updates are stop-first'");
