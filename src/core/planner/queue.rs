@@ -238,6 +238,10 @@ impl<'r, 's> PlacementRound<'r, 's> {
         gang: &'r [PlacementRequest<'s>],
         overdue: Option<Timestamp>,
     ) {
+        // These runs would not complete the gang. They wait until the stopped one is missing too.
+        if self.stops_run_of(id) {
+            return;
+        }
         match self.fleet.place_gang(gang, overdue) {
             Ok(rows) => {
                 self.flush_if_full(&rows);
@@ -257,6 +261,22 @@ impl<'r, 's> PlacementRound<'r, 's> {
                 self.victims.entry(id).or_default().extend(refusal.victims);
             }
         }
+    }
+
+    /// Whether the plan so far stops or preempts an active allocation of a job.
+    fn stops_run_of(&self, id: &JobId) -> bool {
+        let active = self.state.live_of(id).filter(|alloc| alloc.is_active());
+        let runs: BTreeSet<AllocId> = active.map(|alloc| alloc.id).collect();
+        if runs.is_empty() {
+            return false;
+        }
+        let has_run = |victims: &Vec<AllocId>| victims.iter().any(|one| runs.contains(one));
+        self.victims.values().any(has_run)
+            || self.plan.commands.iter().any(|command| match command {
+                Command::StopAllocs { stops } => stops.iter().any(|(one, _)| runs.contains(one)),
+                Command::PreemptAllocs { victims, .. } => has_run(victims),
+                _ => false,
+            })
     }
 
     /// Runs of a gang wait for their peers, so two incomplete gangs would hold their capacity for

@@ -103,6 +103,21 @@ fn a_revert_brings_back_a_rule_that_the_rest_of_its_plan_breaks() {
     assert_eq!(cluster.state.live_of(&"j4".parse().unwrap()).count(), 0);
 }
 
+#[test]
+fn a_gang_gets_no_runs_in_the_plan_that_preempts_one_of_its_others() {
+    // The gang j1 lacks three runs that would fit, and j2 then preempts a fourth.
+    play(vec![
+        (0, 3, [0, 0, 0, 0], 1, 0),
+        (8, 1, [0; 4], 2, 2),
+        (1, 3, [0, 4, 0, 0], 2, 2),
+        (4, 2, [1, 3, 1, 5], 1, 2),
+        (5, 1, [2, 3, 0, 5], 1, 2),
+        (3, 2, [0, 4, 0, 1], 2, 1),
+        (2, 0, [2, 4, 1, 1], 2, 2),
+        (0, 2, [2, 5, 1, 0], 3, 2),
+    ]);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 100, failure_persistence: None, ..ProptestConfig::default() })]
 

@@ -121,6 +121,27 @@ fn the_missing_run_of_a_gang_comes_before_a_project_with_a_smaller_share() {
 }
 
 #[test]
+fn a_missing_run_waits_if_the_same_plan_stops_another_of_its_gang() {
+    for is_drained in [true, false] {
+        let mut cluster = with_gpus(2);
+        start(&mut cluster, [gang("a", 3).as_str()]);
+        let node = cluster.running("a")[2].node.clone();
+        cluster.step(|a| if a.index == 0 { AllocStatus::Failed } else { AllocStatus::Running });
+        cluster.now = cluster.now + Millis::from_secs(40);
+        if is_drained {
+            cluster.apply(Command::DrainNode { node, deadline: Some(Millis(0)) });
+        } else {
+            cluster.submit(spec_of("job: b, priority: 90, resources: { gpu: 2 }"));
+        }
+        let commands = cluster.plan().commands;
+        assert!(
+            matches!(commands[..], [Command::StopAllocs { .. } | Command::PreemptAllocs { .. }]),
+            "{commands:?}"
+        );
+    }
+}
+
+#[test]
 fn runs_with_gpus_are_packed_and_services_are_spread() {
     for (keys, nodes) in [
         ("completions: 4, parallelism: 4, resources: { gpu: 0.25 }", 1),
