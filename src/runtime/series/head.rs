@@ -145,13 +145,19 @@ impl HeadBlock {
         let length = log.metadata()?.len();
         let mut reader = BufReader::new(&log);
         let mut good = 0;
+        let mut offset = 0;
         let mut bytes = Vec::new();
         while let Some(read) = read_record(&mut reader, &mut bytes) {
+            offset += read;
+            // A power failure can leave zeros, which have the form of empty records.
+            if bytes.is_empty() {
+                continue;
+            }
             match SampleBatch::unpack(&bytes) {
                 Ok(batch) => self.add_batch(&batch),
                 Err(error) => tracing::warn!(%error, "skipped measurements in a log"),
             }
-            good += read;
+            good = offset;
         }
         if good < length {
             // The process was killed, or the disk was full, while it was written.
@@ -303,6 +309,21 @@ mod tests {
         let selection =
             SeriesSelection { matchers: vec![matcher], from: 0, to: 0, labels_only: false };
         limits.dropped().gap(Some(&selection), &QueryBudget::default())
+    }
+
+    #[test]
+    fn zeros_at_the_end_of_a_log_are_cut_off_and_others_hide_no_batch() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("log");
+        let span = BlockSpan { start: 0, every: crate::GRID_MS, places: 240 };
+        let mut group = SampleGroup::new([(PROJECT, "shop".to_owned())]);
+        group.add("a", 1.0);
+        let batch = SampleBatch { instance: "n1".to_owned(), at: 0, groups: vec![group] };
+        HeadBlock::open(&path, span, 0).append(&batch.pack().unwrap(), &batch, 0);
+        let record = fs::read(&path).unwrap();
+        fs::write(&path, [&[0; 64][..], &record, &[0; 4096]].concat()).unwrap();
+        let head = HeadBlock::open(&path, span, 0);
+        assert_eq!((head.sample_count, head.log_bytes()), (1, 64 + record.len() as u64));
     }
 
     #[test]
