@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # The programs of earlier releases, for the slow suites. Source it after lib.sh; never run it.
 
-declare -A COMMITS=([0.1.0]=999dfa6 [0.2.0]=66f4aa1 [0.3.0]=e2849b2b [0.4.0]=bdcb7509)
+declare -A COMMITS=([0.1.0]=999dfa6 [0.2.0]=66f4aa1 [0.3.0]=e2849b2b [0.4.0]=bdcb7509 [0.5.0]=7c3c8f18)
 
 # need_release RELEASE|COMMIT : sets OLD_COMMIT, and OLD_PROGRAM to its static debug build. That is
 # built once, without the flags and lints of scripts/test, and kept in the user's cache.
