@@ -13,14 +13,16 @@ import sys
 import time
 from http.client import HTTPException
 from pathlib import Path
+from urllib.parse import urlsplit
 from urllib.request import Request, urlopen
 
 from kazoo.client import KazooClient
 from kazoo.exceptions import ConnectionLoss
 
-HOSTS = ["192.0.2.1", "192.0.2.2", "192.0.2.3"]
+SERVERS = [urlsplit(address) for address in os.environ["ORCH_ADDR"].split(",")]
+HOSTS = [server.hostname for server in SERVERS]
 TIMEOUT = int(os.environ["TIMEOUT"])
-TLS = ssl.create_default_context(cafile=os.environ["ORCH_CACERT"])
+TLS = ssl.create_default_context(cafile=os.environ.get("ORCH_CACERT"))
 TOPIC = "topics/orders@shop"
 SUBSCRIPTION = "project=shop&subscription=invoices"
 name = sys.argv[1]
@@ -30,11 +32,12 @@ next_host = itertools.cycle(HOSTS).__next__
 def call(method, path, body=None, host=None):
     """Retries while servers are unavailable. A refusal ends the client."""
     data = None if body is None else json.dumps(body).encode()
-    token = os.environ["ORCH_TOKEN"]
-    headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
+    headers = {"Content-Type": "application/json"}
+    if token := os.environ.get("ORCH_TOKEN"):
+        headers["Authorization"] = f"Bearer {token}"
     deadline = time.monotonic() + TIMEOUT
     while True:
-        url = f"https://{host or next_host()}:7400/v1/{path}"
+        url = f"{SERVERS[0].scheme}://{host or next_host()}:7400/v1/{path}"
         try:
             with urlopen(Request(url, data, headers, method=method), None, 30, context=TLS) as reply:
                 return json.loads(reply.read() or "null")

@@ -1,6 +1,6 @@
 # shellcheck shell=bash disable=SC2016,SC2154,SC2317 # other shells expand these; called by name
 # What runs in the cluster during the upgrade. Each workload has start_NAME, and check_NAME, which
-# runs in every phase and needs progress since its call. Source it after hosts.sh.
+# runs in every phase and needs progress since its call. Source it after cluster.sh.
 
 PYTHON_DIR=$(realpath -m "${CARGO_TARGET_DIR:-target}/tmp/upgrade-python")
 FAST=('shutdown_delay: 0s' 'update: { min_healthy: 0s }')
@@ -69,7 +69,7 @@ start_znodes() { start_client znodes; }
 check_znodes() { expect_growth znodes.acknowledged; }
 
 start_topic() {
-  expect orch_with_features topic create orders
+  expect orch topic create orders
   start_client publisher
   start_client consumer
 }
@@ -77,9 +77,6 @@ check_topic() {
   expect_growth publisher.acknowledged
   eventually grep -x "$(tail -n 1 publisher.acknowledged)" consumer.acknowledged
 }
-
-# For commands that release 0.2.0 lacks.
-orch_with_features() { if [ "$old_format" -ge 3 ]; then orch "$@"; else new_orch "$@"; fi; }
 
 # --- a container and a process that append to their volumes ---
 
@@ -101,6 +98,7 @@ start_volumes() {
   expect orch run volumes.yaml
   eventually test -s process.pids
   record_tasks container process
+  expect grep -E '^[0-9a-f]{64} [1-9]' <<<"${first_tasks[container]}"
 }
 
 save_rows() { rows "$1" >"$1.rows"; }
@@ -257,10 +255,10 @@ check_deployments() {
 
 start_source() {
   commit_version
-  expect orch_with_features source put shop --git "http://$SERVER:8000/shop.git" --ref main --every 1s --detach
+  expect orch source put shop --git "http://$SERVER:8000/shop.git" --ref main --every 1s --detach
 }
 check_source() {
-  eventually matches ".*synced.*$(git -C repository rev-parse --short HEAD).*" orch_with_features source ls
+  eventually matches ".*synced.*$(git -C repository rev-parse --short HEAD).*" orch source ls
 }
 
 # --- alerts: one on a series of an agent, and one that ends when a job is scaled ---
@@ -276,8 +274,8 @@ groups:
 END
   service switch 'exec sleep 10000' 'replicas: 1' >switch.yaml
   expect orch run switch.yaml
-  expect orch_with_features alert put rules.yaml
-  expect orch_with_features alert receiver put pager --webhook "http://$SERVER:8000/alerts" --group-wait 1s
+  expect orch alert put rules.yaml
+  expect orch alert receiver put pager --webhook "http://$SERVER:8000/alerts" --group-wait 1s
 }
 
 # notified ALERT : a repeated notification counts once; one with another start counts again.
@@ -327,7 +325,7 @@ check_framework() {
 start_network() {
   local keys=("$NETWORK" 'update: { min_healthy: 0s }')
   { job shop/web n1 "${keys[@]}" && job shop/db n2 "${keys[@]}"; } >network.yaml
-  expect orch_with_features run network.yaml
+  expect orch run network.yaml
   record_tasks web db
   eventually matches n2 get web db
   touch echoed
@@ -346,10 +344,15 @@ check_network() {
 
 # --- the end ---
 
-finish_workloads() {
-  expect orch scale switch=0
+# Each client verifies that nothing is lost.
+finish_clients() {
   touch stopped
   for name in "${!clients[@]}"; do wait "${clients[$name]}" || fail "the client $name has failed"; done
+}
+
+finish_workloads() {
+  expect orch scale switch=0
+  finish_clients
   eventually new_orch network check
   eventually matches 'firing resolved' notified Ends
   expect matches firing notified Stays
