@@ -3,7 +3,7 @@
 mod dependents;
 mod differences;
 mod pins;
-mod pushed;
+pub mod pushed;
 mod volumes;
 
 use serde_json::Value;

@@ -48,9 +48,10 @@ impl LoopbackAddress {
         Self(Ipv4Addr::new(127, 64 + (block.number >> 8) as u8, block.number as u8, block.used))
     }
 
-    /// One that an earlier run of the tests had.
+    /// One that an earlier run of the tests had, or that the test's own network namespace has on its
+    /// loopback device.
     pub fn of(address: Ipv4Addr) -> Self {
-        assert!(address.is_loopback());
+        assert!(address.is_loopback() || address.is_documentation());
         Self(address)
     }
 

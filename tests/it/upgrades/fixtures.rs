@@ -16,6 +16,9 @@
 //! From release 0.4.0 on there is also `repositories.tar.gz`: the repository of backup `nightly`,
 //! with a volume that has since moved from `n1` to `n2`.
 //!
+//! From release 0.5.0 on there is also `recovered.tar.gz`: the data directory of another cluster's
+//! server, which has restored `backup` as a rehearsal, and was then recovered.
+//!
 //! They are opened at the time at which they were made: deadlines and times to live continue from
 //! there, and no certificate has expired.
 
@@ -24,6 +27,7 @@ use std::net::{SocketAddr, SocketAddrV4};
 use std::path::{Path, PathBuf};
 
 use orch::clock::SystemClock;
+use orch::state::format::FORMAT;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -200,6 +204,14 @@ pub fn wait_for_output(cluster: &Cluster, line: &str, part: &str) {
     });
 }
 
+#[track_caller]
+pub fn wait_for_newest_format(cluster: &Cluster, server: &str) {
+    wait_until(&format!("format {FORMAT} on {server}"), LONG, || {
+        let reply = cluster.http(server).read("/v1/servers/self/checksum")?;
+        if reply["format"] == FORMAT { Ok(()) } else { Err(reply.to_string()) }
+    });
+}
+
 /// The rows of the audit log, oldest first.
 pub fn audit_rows(cluster: &Cluster) -> Vec<Value> {
     let rows = cluster.orch(&["audit", "--since", "100d", "--limit", "5000", "-o", "json"]).ok();
@@ -215,7 +227,7 @@ fn server_at(manifest: &Manifest) -> (Cluster, SocketAddr) {
     (cluster, zookeeper)
 }
 
-fn unpack(archive: &Path, to: &Path) {
+pub fn unpack(archive: &Path, to: &Path) {
     let packed = std::fs::File::open(archive).unwrap();
     tar::Archive::new(flate2::read::GzDecoder::new(packed)).unpack(to).unwrap();
 }
@@ -261,6 +273,7 @@ fn the_data_directory_of_every_release_is_opened() {
         let name = manifest.server.clone();
         unpack(&path.join("data.tar.gz"), &cluster.member(&name).data_dir);
         cluster.start_member(&name);
+        wait_for_newest_format(&cluster, &name);
         let http = cluster.http(&name);
         let source = path.display().to_string();
         assert_found(&manifest.seen, &everything(&http), &source);
@@ -287,6 +300,22 @@ fn the_data_directory_of_every_release_is_opened() {
         assert!(client.get(&manifest.ephemeral).is_err());
         client.close();
         cluster.stop(&name);
+    }
+}
+
+#[test]
+fn a_recovered_rehearsal_stays_paused_and_unconfirmed() {
+    let mut fixtures = releases();
+    fixtures.retain(|(path, _)| path.join("recovered.tar.gz").exists());
+    assert!(!fixtures.is_empty());
+    for (path, manifest) in fixtures {
+        let (mut cluster, _) = server_at(&manifest);
+        unpack(&path.join("recovered.tar.gz"), &cluster.member("s1").data_dir);
+        cluster.start_member("s1");
+        wait_for_newest_format(&cluster, "s1");
+        cluster.orch(&["var", "get", "after"]).ok().says(&["recovery"]);
+        has_its_secret(&cluster);
+        cluster.orch(&["status"]).says(&["orch snapshot resume", "orch volume confirm"]);
     }
 }
 

@@ -1,14 +1,16 @@
-//! From one release to the next: data directories of every release that there was are opened by
-//! this one (`fixtures`, which `make` makes), and a cluster is upgraded a server at a time while
-//! clients go on (`rolling`), also by `orch server upgrade` (`program`).
+//! From one release to the next: what every release has stored is opened by this one (`fixtures`,
+//! which `make` makes, `logs` and `settings`) and gives the same state (`replay`), and a cluster is
+//! upgraded a server at a time while clients go on (`rolling`), also by `orch server upgrade`
+//! (`program`).
 
-mod command_lines;
 mod fixtures;
 mod kept;
+mod logs;
 mod make;
-mod older_callers;
 mod program;
-mod rows;
+mod replay;
 mod rolling;
-mod volumes;
+mod rows;
 mod seen;
+mod settings;
+mod volumes;

@@ -1,7 +1,8 @@
 //! A cluster is upgraded a server at a time, while clients write through all of its servers and
 //! leaders are of either release.
 //!
-//! The newer release is this program as well, one that says that it knows one format more. With `ORCH_OLD_BINARY=PATH` the old one is a real one:
+//! The newer release is this program as well, one that says that it knows one format more. With
+//! `ORCH_OLD_BINARY=PATH`, the old one is the real program of the previous release:
 //!
 //!     ORCH_OLD_BINARY=/usr/bin/orch scripts/test upgrades::rolling
 

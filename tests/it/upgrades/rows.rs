@@ -1,10 +1,10 @@
 //! Which kinds of rows a snapshot has, and which the source declares.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 /// The rows that contain an enum, and the file of each.
-const NESTED: [(&str, &str); 21] = [
+const NESTED: [(&str, &str); 23] = [
     ("Access", "access.rs"),
     ("Alert", "alerts.rs"),
     ("Budget", "budgets/table.rs"),
@@ -17,26 +17,37 @@ const NESTED: [(&str, &str); 21] = [
     ("Notification", "notifications/table.rs"),
     ("Ownership", "ownership/table.rs"),
     ("Project", "projects/table.rs"),
+    ("PushedImage", "images/table.rs"),
     ("Release", "releases/table.rs"),
     ("Role", "roles.rs"),
     ("Rule", "policies.rs"),
     ("Run", "runs/table.rs"),
     ("Secret", "secrets.rs"),
     ("Source", "sources/table.rs"),
+    ("TimeGap", "time_gaps.rs"),
     ("Topic", "topics/rows.rs"),
     ("Volume", "volumes/table.rs"),
     ("Zk", "znodes/rows.rs"),
 ];
 
 /// The tables whose rows are all of one kind.
-const PLAIN: [&str; 8] =
-    ["Anomaly", "Author", "Backup", "BackupPlan", "DroppedVolume", "Pool", "Proxy", "RestorePause"];
+const PLAIN: [&str; 9] = [
+    "Anomaly",
+    "Author",
+    "Backup",
+    "BackupPlan",
+    "DroppedVolume",
+    "Pool",
+    "Proxy",
+    "Recovery",
+    "RestorePause",
+];
 
 /// The row that contains that of a table.
 const SAME_ALERT: &str = "SameAlert";
 
-/// Rows that no client can leave in the snapshot of one small cluster.
-const EXEMPT: [&str; 9] = [
+/// Rows that no client can leave in the snapshots of small clusters.
+const EXEMPT: [&str; 7] = [
     // Exist only after 20,000 events; `tests/state` pins them.
     "History::Event",
     "History::Expired",
@@ -46,11 +57,8 @@ const EXEMPT: [&str; 9] = [
     "Remainder",
     // Exists only between two entries of one write of a variable.
     "Reservation",
-    // Need an upgrade, or the snapshot of another cluster; `tests/golden` has them.
-    "Volume::Awaited",
-    "Volume::FormerCluster",
-    // Needs the snapshot of another cluster; `tests/state` has it.
-    "RestorePause",
+    // Exists only until a new agent has listed its volumes.
+    "Volume::Joined",
     // Is written into checksums only.
     "Zk::Digest",
 ];
@@ -114,8 +122,18 @@ fn block<'b>(bytes: &mut &'b [u8], skip: usize) -> &'b [u8] {
     block
 }
 
+/// The last index and the state of the newest snapshot in a server's data directory.
+pub fn newest_snapshot(data: &Path) -> Option<(u64, Vec<u8>)> {
+    let files = std::fs::read_dir(data.join("snapshots")).ok()?.map(|entry| entry.unwrap().path());
+    let file =
+        files.filter(|file| file.extension().is_some_and(|kind| kind == "snapshot")).max()?;
+    let (_, index) = file.file_stem().unwrap().to_str().unwrap().split_once('-').unwrap();
+    // A running server may have replaced it.
+    Some((index.parse().unwrap(), state_in(&std::fs::read(&file).ok()?)))
+}
+
 /// The state in a server's snapshot file: see `consensus/snapshot_store`.
-pub fn state_in(file: &[u8]) -> Vec<u8> {
+fn state_in(file: &[u8]) -> Vec<u8> {
     let mut rest = file.strip_prefix(b"ORCHSNPF\0\0\0\x01").expect("a snapshot file");
     let _head = block(&mut rest, 4);
     let mut state = Vec::new();
@@ -135,20 +153,25 @@ fn variant(bytes: &mut &[u8]) -> String {
 
 /// The kinds of rows in a state, for example `Job` and `Run::Cell`.
 pub fn variants(state: &[u8]) -> BTreeSet<String> {
+    by_kind(state).into_keys().collect()
+}
+
+/// The rows of a state, by their kinds.
+pub fn by_kind(state: &[u8]) -> BTreeMap<String, Vec<&[u8]>> {
     let mut rest = state.strip_prefix(b"ORCHSNAP\0\0\0\x01").expect("a snapshot");
-    let mut found = BTreeSet::new();
-    while !found.contains("End") {
-        let mut row = block(&mut rest, 0);
+    let mut found = BTreeMap::<_, Vec<_>>::new();
+    while !found.contains_key("End") {
+        let whole = block(&mut rest, 0);
+        let mut row = whole;
         let mut name = variant(&mut row);
         if name == SAME_ALERT {
-            found.insert(name);
+            found.entry(name).or_default().push(whole);
             name = variant(&mut row);
         }
-        found.insert(if NESTED.iter().any(|(nested, _)| *nested == name) {
-            format!("{name}::{}", variant(&mut row))
-        } else {
-            name
-        });
+        if NESTED.iter().any(|(nested, _)| *nested == name) {
+            name = format!("{name}::{}", variant(&mut row));
+        }
+        found.entry(name).or_default().push(whole);
     }
     found
 }

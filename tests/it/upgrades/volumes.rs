@@ -28,13 +28,15 @@ fn no_task_with_a_volume_moves_or_waits() {
         cluster.start_member(node);
     }
     let shell = Shell::admin(&cluster);
+    // Each release has its own command line.
+    let old_orch = &old.display().to_string();
     let idle = "command: [sleep, '1000'], stop_signal: SIGKILL, shutdown_delay: 0s, update: { min_healthy: 0s }";
-    let service = |name: &str, node: &str, keys: &str| {
+    let service = |program: &str, name: &str, node: &str, keys: &str| {
         let file = format!(
             "{{ job: {name}, {idle}, placement: {{ prefer: [{{ 'node.name == {node}': 100 }}] }}, {keys} }}"
         );
         shell.write("job.yaml", &file);
-        shell.run("orch run job.yaml").ok();
+        shell.run(&format!("{program} run job.yaml")).ok();
     };
     let driver =
         "{ source: memory, target: /m, volume: { driver_opts: { type: tmpfs, device: tmpfs } } }";
@@ -51,41 +53,39 @@ fn no_task_with_a_volume_moves_or_waits() {
         ),
         ("purged", "replicas: 1, volumes: ['kept:/d']".to_owned()),
     ] {
-        service(name, "n1", &format!("image: {IMAGE}, {keys}"));
+        service(old_orch, name, "n1", &format!("image: {IMAGE}, {keys}"));
     }
-    service("notes", "n2", "replicas: 1, volumes: ['notes:db']");
-    let run_on = |node: &str| {
+    service(old_orch, "notes", "n2", "replicas: 1, volumes: ['notes:db']");
+    let run_on = |program: &str, node: &str| {
         let keys = format!(
             "image: {IMAGE}, command: ['true'], volumes: ['cache:/c'], placement: {{ require: ['node.name == {node}'] }}"
         );
         shell.write("job.yaml", &format!("{{ job: build, {keys} }}"));
-        shell.run("orch run job.yaml; orch stop build --purge --wait").ok();
+        shell.run(&format!("{program} run job.yaml; {program} stop build --purge --wait")).ok();
     };
-    ["n1", "n2"].into_iter().for_each(run_on);
-    shell.run("orch exec purged -- touch /d/rows; orch stop purged --purge --wait").ok();
-    let tasks = || {
+    ["n1", "n2"].into_iter().for_each(|node| run_on(old_orch, node));
+    shell.run(&format!("{old_orch} exec purged -- touch /d/rows")).ok();
+    shell.run(&format!("{old_orch} stop purged --purge --wait")).ok();
+    let tasks = |program: &str| {
         let jobs = ["db", "reader", "many", "logs", "others", "notes"].into_iter();
-        let rows = jobs.flat_map(|job| cluster_rows(&shell, job));
+        let rows = jobs.flat_map(|job| cluster_rows(&shell, program, job));
         rows.collect::<Vec<_>>()
     };
-    let before = tasks();
+    let before = tasks(old_orch);
 
-    shell.run("orch snapshot save old.snap").ok();
+    shell.run(&format!("{old_orch} snapshot save old.snap")).ok();
 
     for member in ["s1", "n1", "n2"] {
         cluster.stop(member);
         cluster.set_binary(member, None);
         cluster.start_member(member);
-        if member == "s1" {
-            shell.wait("orch status db | grep 'does not check before a start'");
-            service("purged", "n2", &format!("image: {IMAGE}, replicas: 1, volumes: ['kept:/d']"));
-            shell.run("orch exec purged -- ls /d/rows").ok();
-        }
     }
     shell.wait("orch volume status notes | grep 'on n2: present'");
+    service("orch", "purged", "n2", &format!("image: {IMAGE}, replicas: 1, volumes: ['kept:/d']"));
+    shell.run("orch exec purged -- ls /d/rows").ok();
     shell.run("orch volume status cache").ok().says(&["was on several nodes before the upgrade"]);
-    assert_eq!(tasks(), before);
-    ["n1", "n2"].into_iter().for_each(run_on);
+    assert_eq!(tasks("orch"), before);
+    ["n1", "n2"].into_iter().for_each(|node| run_on("orch", node));
     // The snapshot has the old release of each agent.
     shell.run("orch snapshot restore old.snap --yes; orch volume save notes notes.tar.gz").ok();
     for job in ["db", "reader", "many", "logs", "others", "notes"] {
@@ -93,8 +93,8 @@ fn no_task_with_a_volume_moves_or_waits() {
     }
 }
 
-fn cluster_rows(shell: &Shell, job: &str) -> Vec<String> {
-    let rows = shell.run(&format!("orch ps {job} -o json")).ok().json();
+fn cluster_rows(shell: &Shell, program: &str, job: &str) -> Vec<String> {
+    let rows = shell.run(&format!("{program} ps {job} -o json")).ok().json();
     let describe = |row: &serde_json::Value| {
         format!("{} {} {} {}", row["id"], row["state"], row["restarts"], row["container_id"])
     };

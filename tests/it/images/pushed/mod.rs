@@ -1,7 +1,7 @@
 //! Images reach the nodes without a registry. Each builder and node has an engine of its own.
 
 mod application;
-mod archive;
+pub mod archive;
 mod copies;
 mod store;
 

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use rustix::process::Signal;
 
-use super::{copy_of_program, file, orch, wait_for_file};
+use super::{copy_of_program, file, orch, wait_for_file, wait_for_row};
 use crate::support::docker::{IMAGE, docker_at, make_image};
 use crate::support::{Cluster, LONG, LoopbackAddress, Process, wait_until};
 
@@ -77,6 +77,12 @@ pub fn run(cluster: &mut Cluster) {
         output if output.code == 3 => Ok(()),
         output => Err(output.to_string()),
     });
+    let compose = format!(
+        "services: {{ stable: {{ image: '{image}', command: sleep 100000, stop_signal: SIGKILL }} }}\n\
+         networks: {{ default: {{ driver: overlay }} }}"
+    );
+    orch(cluster, &format!("run {} -p shop", file(cluster, "compose.yaml", &compose)));
+    wait_for_row(cluster, "Network::Replica");
     cluster.process("n3").signal(Signal::TERM);
     wait_for_file(cluster, "n3", "draining");
     cluster.kill("n3");

@@ -1,6 +1,9 @@
 //! Makes the fixture of the release that this is: `scripts/fixture`, once for each release.
 
 mod containers;
+mod recovered;
+mod releases;
+mod states;
 mod tables;
 mod volumes;
 
@@ -28,49 +31,9 @@ use crate::support::{program, tls_config, wait_until};
 const DAY: i64 = 24 * 60 * 60;
 
 /// A job of each kind, and some that have come to an end in each way.
-const JOBS: &str = r#"
-job: web
-replicas: 2
-command: [sleep, "100000"]
-ports: { http: auto }
-labels: { team: storefront }
-environment: { VERSION: "1" }
-resources: { cpu: 0.1, memory: 16Mi }
-placement: { prefer: [{ "node.class == front": 50 }], spread: [attr.zone] }
-restart: { attempts: 3, within: 5m, delay: 1s..30s }
----
-job: careful
-replicas: 3
-command: [sleep, "100000"]
-environment: { VERSION: "1" }
-resources: { cpu: 0.1, memory: 16Mi }
-update: { canary: 1, min_healthy: 100ms, deadline: 1h, auto_revert: true }
----
-job: everywhere
-per: node
-command: [sleep, "100000"]
-resources: { cpu: 0.1, memory: 16Mi }
----
-job: once
-command: [/bin/true]
-resources: { cpu: 0.1, memory: 16Mi }
----
-job: broken
-command: [/bin/false]
-restart: { attempts: 1, delay: 100ms }
-resources: { cpu: 0.1, memory: 16Mi }
----
-job: huge
-replicas: 1
-command: [sleep, "100000"]
-resources: { cpu: 0.1, memory: 900Gi }
-update: { deadline: 24h }
----
-job: stopped
-replicas: 1
-command: [sleep, "100000"]
-resources: { cpu: 0.1, memory: 16Mi }
----
+const JOBS: &str = concat!(
+    include_str!("../../../upgrade/jobs/services.yaml"),
+    r#"---
 job: till
 project: shop
 replicas: 1
@@ -83,33 +46,11 @@ resources: { cpu: 0.1, memory: 16Mi }
 job: apart
 project: lab
 command: [/bin/true]
-"#;
+"#
+);
 
 /// `release` waits at its gate, behind a matrix and a nested workflow.
-const WORKFLOWS: &str = r#"
-job: inner
-inputs: { x: number }
-steps: { one: { run: "echo ${{ inputs.x }}" } }
----
-job: nightly
-trigger: [{ cron: "0 0 29 2 *" }, { webhook: true }]
-steps: { wait: { gate: signal, timeout: 24h } }
----
-job: release
-inputs: { tag: { default: latest } }
-steps:
-  build:
-    run: mkdir dist; echo first artifact >dist/file; echo "digest=d-${{ inputs.tag }}" >>$ORCH_OUTPUT
-    outputs: [digest]
-    artifacts: [dist/]
-  test: { needs: build, matrix: { os: [a, b] }, run: "echo ${{ matrix.os }}" }
-  nested: { needs: test, job: inner, set: { x: 3 } }
-  approve: { needs: nested, gate: approve, answers: { size: number }, timeout: 24h }
-  ship:
-    needs: [approve, build]
-    run: text=$(cat dist/file); echo "text=$text" >>$ORCH_OUTPUT
-    outputs: [text]
-"#;
+const WORKFLOWS: &str = include_str!("../../../upgrade/jobs/workflows.yaml");
 
 /// Prints the fetched file only if it has run before.
 const KEEPER: &str = r#"
@@ -155,6 +96,7 @@ const FILES: [(&str, &str, &[&str]); 4] = [
             "history/raw/",
             "history/minutes/",
             "history/hours/",
+            "pushed-images/",
         ],
     ),
     (
@@ -221,6 +163,8 @@ fn fixture() {
     tables::framework(&cluster);
     work(&mut cluster);
     volumes::save_and_move(&cluster);
+    volumes::replace_and_restore(&cluster);
+    releases::push_and_undo(&cluster);
     orch(&cluster, "node eligible n2 off");
     containers::run(&mut cluster);
     tables::wait_for_anomaly(&cluster);
@@ -234,9 +178,10 @@ fn fixture() {
     cluster.http("s1").json("POST", "/v1/zk/imports/old/steps", &start).ok();
     certificate_orders(&mut cluster);
     apps(&cluster);
+    releases::own_ids(&cluster);
     let _scanner = policies(&cluster);
     interrupted_restore(&mut cluster);
-    let (snapshot_index, snapshot) = snapshot(&mut cluster);
+    let snapshot_index = snapshot(&mut cluster);
     tail(&cluster);
     if target.exists() {
         std::fs::remove_dir_all(&target).unwrap();
@@ -260,7 +205,6 @@ fn fixture() {
     assert_found(&seen, &everything(&http), "a moment later");
     let outputs = OUTPUTS.map(|(line, part)| (line.to_owned(), part.to_owned())).to_vec();
     cluster.kill("s1");
-    rows::assert_complete(&[&snapshot, &std::fs::read(&project).unwrap()]);
     for (member, archive, kinds) in FILES {
         pack(&cluster.member(member).data_dir, kinds, &target.join(archive));
     }
@@ -397,7 +341,7 @@ fn measurement(cluster: &Cluster, at: i64) -> Result<(String, Value), String> {
 
 /// Projects, secrets, roles, an issuer and a second authority; returns the secret of a token.
 fn access(cluster: &Cluster) -> String {
-    orch(cluster, "project set shop --description shop --max jobs=10");
+    orch(cluster, "project set shop --description shop --max jobs=20");
     orch(cluster, "project create lab --isolate");
     orch(cluster, "project create resting");
     orch(cluster, "project pause resting");
@@ -684,24 +628,18 @@ fn znodes(client: &mut Client) -> String {
     client.create("/app/member-", b"alive", mode::EPHEMERAL_SEQUENTIAL)
 }
 
-/// Has the server make a snapshot; returns the index of the last entry in it, and the state.
-fn snapshot(cluster: &mut Cluster) -> (u64, Vec<u8>) {
+/// Has the server make a snapshot; returns the index of the last entry in it.
+fn snapshot(cluster: &mut Cluster) -> u64 {
     cluster.stop("s1");
     cluster.set_environment("s1", "ORCH_TEST_SNAPSHOT_ENTRIES", Some("1"));
     cluster.start_member("s1");
-    let snapshots = cluster.member("s1").data_dir.join("snapshots");
-    let newest = || {
-        let names = std::fs::read_dir(&snapshots).map_err(|error| error.to_string())?;
-        let names = names.map(|entry| entry.unwrap().file_name().into_string().unwrap());
-        names.filter(|name| name.ends_with(".snapshot")).max().ok_or_else(|| "none".to_owned())
-    };
-    wait_until("a snapshot", LONG, newest);
+    let data = cluster.member("s1").data_dir.clone();
+    wait_until("a snapshot", LONG, || rows::newest_snapshot(&data).ok_or_else(String::new));
     cluster.stop("s1");
-    let name = newest().unwrap();
-    let state = rows::state_in(&std::fs::read(snapshots.join(&name)).unwrap());
+    let (index, _) = rows::newest_snapshot(&data).unwrap();
     cluster.set_environment("s1", "ORCH_TEST_SNAPSHOT_ENTRIES", None);
     cluster.start_member("s1");
-    (name.trim_end_matches(".snapshot").split_once('-').unwrap().1.parse().unwrap(), state)
+    index
 }
 
 /// A log behind it.

@@ -15,7 +15,7 @@ use crate::support::zookeeper_client::{Client, mode};
 use crate::support::{Cluster, LoopbackAddress, wait_until};
 
 /// Paths for the manifest, each with its fields that change while a server runs alone.
-const READS: [(&str, &[&str]); 22] = [
+const READS: [(&str, &[&str]); 25] = [
     (
         "/frameworks?framework_id=etl-0001",
         &["active", "connected", "registered_time", "reregistered_time"],
@@ -27,6 +27,7 @@ const READS: [(&str, &[&str]); 22] = [
     ("/v1/anomalies", &[]),
     ("/v1/backups/nightly", &["message"]),
     ("/v1/costs", &["since", "projection", "message"]),
+    ("/v1/images?project=shop", &["copies", "problem"]),
     ("/v1/jobs/broken", &["message"]),
     ("/v1/jobs/elastic", &["message"]),
     ("/v1/networks", &[]),
@@ -34,6 +35,7 @@ const READS: [(&str, &[&str]); 22] = [
     ("/v1/projects/shop", &[]),
     ("/v1/proxies", &[]),
     ("/v1/receivers", &["queued"]),
+    ("/v1/releases?project=shop", &["message"]),
     ("/v1/silences", &[]),
     ("/v1/sources/shop?project=shop", &["message"]),
     ("/v1/topic-limit", &[]),
@@ -41,6 +43,7 @@ const READS: [(&str, &[&str]); 22] = [
     ("/v1/topics/orders/messages?project=shop&from=1", &[]),
     ("/v1/tunnels", &[]),
     ("/v1/volume-moves", &["message"]),
+    ("/v1/volume-operations", &["message"]),
 ];
 
 const RULES: &str = r#"
@@ -54,20 +57,7 @@ groups:
 "#;
 
 /// One cell of `ask` runs, and the other one waits for what that leaves of the budget.
-const PAID: &str = r#"
-job: paid
-budget: { tokens: 5000, else: approve }
-steps:
-  prepare:
-    retry: 1
-    run: echo tokens=1200 >>$ORCH_USAGE; echo saved >$ORCH_CHECKPOINT/file; test $ORCH_ATTEMPT = 2
-  build: { needs: prepare, run: "echo built >out", artifacts: out, cache: { for: 7d } }
-  ask:
-    needs: build
-    matrix: { part: [a, b] }
-    estimate: { tokens: 2000 }
-    run: exec sleep 100000
-"#;
+const PAID: &str = include_str!("../../../upgrade/jobs/paid.yaml");
 
 /// Replica 2 holds 100 MiB.
 const UNEVEN: &str = r#"
