@@ -35,6 +35,12 @@ log_in() {
   export ORCH_TOKEN ORCH_CACERT=$HOSTS_DIR/s1/ca.pem
 }
 
+# without_project COMMAND…
+without_project() (
+  unset ORCH_PROJECT
+  "$@"
+)
+
 # join_flag ROLE
 join_flag() { [ $scheme = http ] || echo "--token=$(orch token join --role "$1" --quiet)"; }
 

@@ -88,14 +88,14 @@ variables_and_znodes() {
   echo "$ORCH_PROJECT/config" >>znodes.acknowledged
   [ "$old_format" -ge 2 ] || return 0
   orch_all 'var put limits --json {"rows":9007199254740993}' 'var put limits --json {"rows":2}' 'var rollback limits'
-  ORCH_PROJECT='' orch_all "var put region-$old_format eu --cluster --lock"
+  without_project orch_all "var put region-$old_format eu --cluster --lock"
   echo '{ "type": "object", "properties": { "size": { "type": "number" } } }' >schema.json
   expect orch var schema schema.json
   refused_all "var put region-$old_format us" 'var put size --json "large"'
 }
 
 deployments() {
-  local quick='min_healthy: 0s, deadline: 2m'
+  local quick='min_healthy: 0s, deadline: 2m' strategy
   expect orch run --detach "$JOBS/services.yaml"
   for name in web careful stopped; do eventually is_over $name; done
   orch_all 'stop stopped' 'stop careful everywhere --purge' 'scale web=1'
@@ -109,8 +109,9 @@ command: [/bin/false]
 restart: { attempts: 1, delay: 100ms }
 update: { min_healthy: 5s, deadline: 20s, auto_revert: true }
 END
-  for strategy in 'canary: 1' 'strategy: blue-green'; do
-    name=${strategy//[: 1]/}
+  for name in canary blue-green; do
+    strategy='strategy: blue-green'
+    [ $name = blue-green ] || strategy='canary: 1'
     expect submit < <(idle "$name" 1 'replicas: 2' "update: { $quick, $strategy }")
     expect submit --detach < <(idle "$name" 2 'replicas: 2' "update: { $quick, $strategy }")
     eventually needs_promotion "$name"
@@ -145,7 +146,7 @@ lost_node() {
   orch_all "node drain $node --wait" "node eligible $node on" 'restart wanderer'
   [ "$old_format" = 1 ] || run_proxy "$ORCH" "$(join_flag proxy)"
   end KILL "${agents[$node]}"
-  [ "$old_format" = 1 ] || { end KILL "$proxy" && rm -r p1; }
+  [ "$old_format" = 1 ] || end KILL "$proxy"
   eventually matches lost node_state "$node"
   eventually matches 'n. n.' node_of wanderer
   run_agent "$node" "$ORCH"
@@ -155,9 +156,9 @@ lost_node() {
   eventually orch node remove "$node"
 }
 
-projects() {
+projects() (
   [ "$old_format" -ge 2 ] || return 0
-  local -x ORCH_PROJECT=limited-$old_format
+  export ORCH_PROJECT=limited-$old_format
   local own=$ORCH_PROJECT
   expect orch project create "$own" --guaranteed cpu=0.1 --max jobs=2,replicas=2
   expect submit --detach < <(idle first 1 'replicas: 3' && idle second 1 'replicas: 0')
@@ -173,7 +174,7 @@ projects() {
   [ "$old_format" -ge 3 ] || return 0
   orch_all "project claim release-$old_format --host claimed-$old_format.example"
   refused_all "project claim shop --host claimed-$old_format.example"
-}
+)
 
 # token_with_role NAME RULE… : prints the secret of a token that has a custom role of its name.
 token_with_role() {
@@ -182,25 +183,27 @@ token_with_role() {
   orch token create "$1"
 }
 
-access() {
+access() (
   [ "$old_format" -ge 2 ] || return 0
-  local -x ORCH_PROJECT ORCH_CONFIG_DIR
   local all everything granter
   unset ORCH_PROJECT
   mapfile -t all < <(api s1 /v1/roles | jq -r '.items[] | select(.name == "admin") | .rules[]')
   everything=$(token_with_role "everything-$old_format" "${all[@]}")
   granter=$(token_with_role "granter-$old_format" "${GRANTER[@]}")
   echo "{ \"everything-$old_format\": \"$everything\", \"granter-$old_format\": \"$granter\" }" >>tokens
-  orch_all "token create passing-$old_format --role viewer" "token revoke passing-$old_format" 'ca rotate'
+  orch_all "token create passing-$old_format --role viewer" "token revoke passing-$old_format"
   refused_all "token create granter-$old_format" "role rm granter-$old_format" 'role put admin read:job' \
     'role bind missing token:nobody'
+  # Only once, since contexts and clients keep the authorities that they began with.
   [ ! -d contexts ] || return 0
+  expect orch ca rotate
+  eventually matches 2 grep -c BEGIN s1/ca.pem
   token_with_role web-deployer read:job 'write:job:web-*' >deployer.token
   export ORCH_CONFIG_DIR=$HOSTS_DIR/contexts
   eventually orch context add deployer --addr "$ORCH_ADDR" --cacert s1/ca.pem --token-file deployer.token
   orch_all "context add production --addr $ORCH_ADDR --cacert s1/ca.pem --token-file s1/admin.token" \
     'context use production'
-}
+)
 
 secrets() {
   [ "$old_format" -ge 2 ] || return 0
@@ -242,7 +245,12 @@ END
   expect orch var put go 1
   eventually matches failed run_state flaky.1
   expect orch runs retry flaky.1 --detach
-  expect orch run --detach "$JOBS/workflows.yaml"
+  # `orch run` would start each of them.
+  csplit --quiet --suppress-matched --prefix workflow- "$JOBS/workflows.yaml" /^---/ '{*}'
+  for name in workflow-*; do
+    echo "project: $ORCH_PROJECT" >>"$name"
+    expect api s1 /v1/jobs -H 'content-type: application/yaml' --data-binary "@$name"
+  done
   for _ in 1 2 3; do expect orch runs start release --detach; done
   eventually orch runs approve release.1 approve --answer size=2
   eventually orch runs reject release.2 approve
@@ -281,7 +289,7 @@ alerts_and_pools() {
   orch_all 'alert put own.yaml' 'alert disable CrashLoop' 'alert silence Always --for 24h --comment known' \
     "alert receiver put silent --webhook http://$SERVER:9/ --group-wait 1s"
   refused_all 'alert rm missing' 'alert receiver rm missing'
-  ORCH_PROJECT='' orch_all \
+  without_project orch_all \
     "pool put spare-$old_format --class spare-$old_format --min 0 --max 3 --grow-after 1h --webhook http://$SERVER:9/"
 }
 
