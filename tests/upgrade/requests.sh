@@ -1,4 +1,4 @@
-# shellcheck shell=bash disable=SC2016,SC2154,SC2317 # orch expands these; called by name
+# shellcheck shell=bash disable=SC2016,SC2030,SC2031,SC2154,SC2317 # subshells have their own project
 # Accepted and refused requests of each subject, as far as the release of `old_format` has it. Each
 # release has names of its own, so that one cluster can get them from several. Source it after
 # workloads.sh.
@@ -314,8 +314,10 @@ volumes() {
   expect submit < <(service filer 'touch data/file; exec sleep 100000' "${keys[@]}" "volumes: ['$volume:data']")
   refused submit --detach -p shop < <(service thief 'exec sleep 100000' "volumes: ['$volume:data']")
   [ "$old_format" -ge 4 ] || return 0
-  refused_all "volume rm $volume --yes" "volume move $volume --to missing"
-  orch_all "volume move $volume --to n2" "volume save $volume $volume.tar.gz" "volume rm $volume --node n1 --yes"
+  local yes=--yes
+  [ "$old_format" != 4 ] || yes=''
+  refused_all "volume rm $volume $yes" "volume move $volume --to missing"
+  orch_all "volume move $volume --to n2" "volume save $volume $volume.tar.gz" "volume rm $volume --node n1 $yes"
   expect submit < <(service filer 'exec sleep 100000' "${keys[@]}" "volumes: ['other-$volume:data']")
   orch_all 'stop filer --wait' "volume restore $volume $volume.tar.gz --node n1"
 }
