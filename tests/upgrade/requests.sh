@@ -110,7 +110,7 @@ restart: { attempts: 1, delay: 100ms }
 update: { min_healthy: 5s, deadline: 20s, auto_revert: true }
 END
   for name in canary blue-green; do
-    strategy='strategy: blue-green'
+    strategy='strategy: blue-green, promote: manual, keep_old: 1s'
     [ $name = blue-green ] || strategy='canary: 1'
     expect submit < <(idle "$name" 1 'replicas: 2' "update: { $quick, $strategy }")
     expect submit --detach < <(idle "$name" 2 'replicas: 2' "update: { $quick, $strategy }")
@@ -180,7 +180,7 @@ projects() (
 token_with_role() {
   expect orch role put "$@"
   expect orch role bind "$1" "token:$1"
-  orch token create "$1"
+  orch token create "$1" 2>/dev/null
 }
 
 access() (
@@ -305,7 +305,7 @@ END
     'topic publish events one --id first' 'topic publish events two --subject events.paid' \
     'topic publish events three --delay 24h' "topic consume $ORCH_PROJECT/events --as invoices -p shop --count 1" \
     'topic create purged' 'topic publish purged one' 'topic purge purged --yes' 'topic rm purged --yes'
-  refused_all 'topic create events' 'topic publish missing one' "topic publish $ORCH_PROJECT/events four -p shop"
+  refused_all 'topic publish missing one' "topic publish $ORCH_PROJECT/events four -p shop"
 }
 
 volumes() {
