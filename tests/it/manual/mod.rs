@@ -10,9 +10,11 @@ use std::path::{Path, PathBuf};
 
 use orch::manual::PAGES;
 use pulldown_cmark::{CodeBlockKind, Event, Options, Parser, Tag, TagEnd};
+use regex::Regex;
 
 const README_LINES_MAX: usize = 120;
 const COLUMNS_MAX: usize = 100;
+const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// A text of the project, in Markdown.
 struct Document {
@@ -87,7 +89,7 @@ fn pages() -> Vec<Document> {
 /// The manual, and what links into it.
 fn documents() -> Vec<Document> {
     let mut documents = pages();
-    documents.extend(["README.md", "src/README.md"].map(Document::read));
+    documents.extend(["README.md", "CHANGELOG.md", "src/README.md"].map(Document::read));
     documents
 }
 
@@ -145,6 +147,53 @@ fn the_readme_is_short_and_lists_the_parts_in_order() {
     let parts = PAGES.chunk_by(|one, next| one.part == next.part);
     let links = parts.map(|pages| format!("[{}](src/manual/{}.md)", pages[0].part, pages[0].name));
     assert_eq!(listed, links.collect::<Vec<_>>());
+}
+
+/// The releases that have a section in the changelog, the newest first.
+fn releases() -> Vec<String> {
+    let changelog = Document::read("CHANGELOG.md");
+    let headings = changelog.text.lines().filter_map(|line| line.strip_prefix("## "));
+    headings.filter_map(|heading| heading.split(' ').next()).map(str::to_owned).collect()
+}
+
+#[test]
+fn the_changelog_begins_with_this_version() {
+    assert_eq!(releases().first().map(String::as_str), Some(VERSION));
+}
+
+/// Finds a format's number, and a release other than this one, but no version of another program.
+fn release_or_format() -> Regex {
+    let earlier = releases().into_iter().filter(|release| release != VERSION);
+    let (whole, short): (Vec<_>, Vec<_>) = earlier
+        .map(|release| (regex::escape(&release), regex::escape(release.trim_end_matches(".0"))))
+        .unzip();
+    let (whole, short) = (whole.join("|"), short.join("|"));
+    // Alone, 0.5 is an amount, and 10.0.1.0 and 0.1.0.7 are addresses.
+    let release = format!(r"(?:[^0-9.](?:{whole})|\b(?:releases?|orch)\s+(?:{short}))\.?[^0-9.]");
+    Regex::new(&format!(r"(?i){release}|\bformats?\s+(?:up\s+to\s+)?[0-9]")).unwrap()
+}
+
+#[test]
+fn only_the_upgrade_page_names_an_earlier_release_or_a_format() {
+    let pattern = release_or_format();
+    for text in ["needs format\n5.", "Agents of 0.4.0.\n", "orch_0.5.0_amd64", "Release 0.4 does"] {
+        assert!(pattern.is_match(text), "{text}");
+    }
+    for text in ["cpu: 0.5 ", "at 10.0.1.0/24", "Podman 4.3.0 ", "release 4 of shop"] {
+        assert!(!pattern.is_match(text), "{text}");
+    }
+    let mut faults = Vec::new();
+    for page in PAGES.iter().filter(|page| page.name != "upgrade") {
+        for found in pattern.find_iter(page.text) {
+            let line = page.text[..found.end()].lines().count();
+            faults.push(format!(
+                "{}.md:{line}: {:?} belongs in CHANGELOG.md",
+                page.name,
+                found.as_str()
+            ));
+        }
+    }
+    none(&faults);
 }
 
 #[test]
