@@ -186,11 +186,8 @@ fn only_the_upgrade_page_names_an_earlier_release_or_a_format() {
     for page in PAGES.iter().filter(|page| page.name != "upgrade") {
         for found in pattern.find_iter(page.text) {
             let line = page.text[..found.end()].lines().count();
-            faults.push(format!(
-                "{}.md:{line}: {:?} belongs in CHANGELOG.md",
-                page.name,
-                found.as_str()
-            ));
+            let (name, text) = (page.name, found.as_str());
+            faults.push(format!("{name}.md:{line}: {text:?} belongs in CHANGELOG.md"));
         }
     }
     none(&faults);
