@@ -1,14 +1,16 @@
 //! What was measured of processes over time: as rows of a table, as small pictures, and judged.
 //!
-//! A quantity grows if a straight line through the second half of its curve (least squares; the
-//! first half is for caches to fill) rises over that half by more than a tenth of the half's mean,
-//! *and* by more than a floor of the quantity's own, *and* by more than the curve's scatter around
-//! the line: what saws up and down without end is flat. The curve also has to exceed, by that
-//! floor, all that processes of the same kind had in the first half, because a server that restarts
-//! or becomes the leader rises to a level that is no leak.
+//! The module `memory` judges memory. Another quantity grows if a straight line through the second
+//! half of its curve (least squares; the first half is for caches to fill) rises over that half by
+//! more than a tenth of the half's mean, *and* by more than a floor of the quantity's own, *and* by
+//! more than the curve's scatter around the line: what saws up and down without end is flat. The
+//! curve also has to exceed, by that floor, all that processes of the same kind had in the first
+//! half, because a server that restarts or becomes the leader rises to a level that is no leak.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+
+use super::memory::{self, Role};
 
 /// Blocks of a picture.
 const BLOCKS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
@@ -16,6 +18,10 @@ const BLOCKS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█
 const WIDTH: usize = 40;
 /// What rises by less than this share of its mean is flat.
 const SHARE: f64 = 0.10;
+/// So many more descriptors at the end are no growth.
+const DESCRIPTORS_FLOOR: f64 = 16.0;
+/// The same for bytes on disk: a log is cut after a snapshot, which is made at 64 MiB.
+const DISK_FLOOR: f64 = (64 << 20) as f64;
 
 /// What is measured.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,17 +50,6 @@ impl Quantity {
         }
     }
 
-    /// What may be more at the end without being growth; none: it grows by its nature.
-    fn floor(self) -> Option<f64> {
-        match self {
-            Self::Memory => Some(f64::from(16 << 20)),
-            Self::Descriptors => Some(16.0),
-            // A log is cut after a snapshot, which is made at 64 MiB.
-            Self::Disk => Some(f64::from(64 << 20)),
-            Self::LogIndex => None,
-        }
-    }
-
     fn unit(self) -> (&'static str, f64) {
         match self {
             Self::Memory | Self::Disk => ("MiB", f64::from(1 << 20)),
@@ -67,6 +62,15 @@ impl Quantity {
 #[derive(Debug, Clone, Default)]
 pub struct Curves {
     curves: BTreeMap<(String, Quantity), Vec<(f64, f64)>>,
+    processes: BTreeMap<String, Process>,
+}
+
+#[derive(Debug, Clone)]
+struct Process {
+    role: Role,
+    pid: u32,
+    /// Seconds of the first sample after each restart.
+    restarts: Vec<f64>,
 }
 
 /// A straight line through points.
@@ -80,6 +84,16 @@ struct Line {
 }
 
 impl Curves {
+    /// Notes which process the values of this time are of.
+    pub fn note_process(&mut self, name: &str, role: Role, pid: u32, seconds: f64) {
+        let first = Process { role, pid, restarts: Vec::new() };
+        let process = self.processes.entry(name.to_owned()).or_insert(first);
+        if process.pid != pid {
+            process.pid = pid;
+            process.restarts.push(seconds);
+        }
+    }
+
     /// Notes a value.
     pub fn note(&mut self, process: &str, quantity: Quantity, seconds: f64, value: f64) {
         self.curves.entry((process.to_owned(), quantity)).or_default().push((seconds, value));
@@ -93,9 +107,18 @@ impl Curves {
 
     fn is_growing(&self, process: &str, quantity: Quantity) -> bool {
         let points = &self.curves[&(process.to_owned(), quantity)];
-        let Some(floor) = quantity.floor() else { return false };
+        let floor = match quantity {
+            Quantity::Memory => {
+                let Process { role, restarts, .. } = &self.processes[process];
+                return memory::leaks(*role, points, restarts);
+            }
+            Quantity::Descriptors => DESCRIPTORS_FLOOR,
+            Quantity::Disk => DISK_FLOOR,
+            // It grows by its nature.
+            Quantity::LogIndex => return false,
+        };
         let limit = self.early_peak(process, quantity) + floor;
-        grows(quantity, points) && points.iter().any(|(_, value)| *value > limit)
+        grows(floor, points) && points.iter().any(|(_, value)| *value > limit)
     }
 
     /// The highest value in the first half of all processes of this kind: `s1`, `s2`… for `s1`.
@@ -123,10 +146,10 @@ impl Curves {
             let first = values().next().unwrap_or(0.0);
             let last = values().next_back().unwrap_or(0.0);
             let rise = line(second_half(points)).map_or(0.0, |line| line.rise);
-            let verdict = match quantity.floor() {
-                None => "-",
-                Some(_) if self.is_growing(process, *quantity) => "GROWING",
-                Some(_) => "flat",
+            let verdict = match quantity {
+                Quantity::LogIndex => "-",
+                _ if self.is_growing(process, *quantity) => "GROWING",
+                _ => "flat",
             };
             let name = match unit {
                 "" => quantity.name().to_owned(),
@@ -171,10 +194,8 @@ fn line(points: &[(f64, f64)]) -> Option<Line> {
     Some(Line { rise: slope * length, mean: y, scatter })
 }
 
-fn grows(quantity: Quantity, points: &[(f64, f64)]) -> bool {
-    let (Some(floor), Some(line)) = (quantity.floor(), line(second_half(points))) else {
-        return false;
-    };
+fn grows(floor: f64, points: &[(f64, f64)]) -> bool {
+    let Some(line) = line(second_half(points)) else { return false };
     line.rise > (SHARE * line.mean).max(floor).max(line.scatter)
 }
 
@@ -210,7 +231,7 @@ mod tests {
 
     #[test]
     fn a_leak_grows_and_a_cache_that_fills_does_not() {
-        let grows = |points: &[(f64, f64)]| grows(Quantity::Memory, points);
+        let grows = |points: &[(f64, f64)]| grows(16.0 * MIB, points);
         assert!(grows(&curve(|at| (80.0 + at / 5.0) * MIB)), "80 to 160 MiB");
         assert!(!grows(&curve(|at| (80.0 + at / 100.0) * MIB)), "4 MiB in all");
         assert!(!grows(&curve(|at| (80.0 + at.min(150.0)) * MIB)), "until it is full");
@@ -238,9 +259,21 @@ mod tests {
     }
 
     #[test]
+    fn another_pid_is_a_restart_and_hides_no_leak() {
+        let mut curves = Curves::default();
+        for (seconds, at) in curve(|at| at) {
+            let (pid, mib) = if at < 280.0 { (1, 100.0 + at) } else { (2, 100.0) };
+            curves.note_process("s1", Role::Server, pid, seconds);
+            curves.note("s1", Quantity::Memory, seconds, mib * MIB);
+        }
+        assert_eq!(curves.growing(), ["s1: memory_bytes"]);
+    }
+
+    #[test]
     fn the_table_shows_what_grows() {
         let mut curves = Curves::default();
         for (seconds, value) in curve(|at| at) {
+            curves.note_process("s1", Role::Server, 1, seconds);
             curves.note("s1", Quantity::Descriptors, seconds, value);
             curves.note("s1", Quantity::Memory, seconds, 50.0 * MIB);
             curves.note("s1", Quantity::LogIndex, seconds, value);

@@ -5,8 +5,9 @@
 //! `history`, which `linearizability` judges by the `models` and `order` by what a session is
 //! promised; a `nemesis` brings the faults. `each_kind` has a test for each kind of fault; `clock`
 //! is about time-outs; `lies` proves that a lost write would be found; `soak` is all of it for
-//! hours, with `curves` of what processes use. `fault_points` has servers die at each place in the
-//! life of their files. `partial` has servers that run, and can't be called or can't write.
+//! hours, with `curves` of what processes use, and `memory` to tell a leak from the usual swing.
+//! `fault_points` has servers die at each place in the life of their files. `partial` has servers
+//! that run, and can't be called or can't write.
 //!
 //! Everything random comes from a seed, which is printed. For longer runs, or another seed:
 //!
@@ -21,6 +22,7 @@ mod fill;
 mod history;
 mod lies;
 mod linearizability;
+mod memory;
 mod models;
 mod nemesis;
 mod order;

@@ -17,7 +17,8 @@
  *   hang 1        writes below FAULTS_ROOT and all syncs wait, as on a frozen file system; 0 ends it
  *   clock SECONDS so far ahead of the machine's the time of day is from now on
  * FAULTS_DELAY and FAULTS_CLOCK say the same from the start. With FAULTS_LIES the disk says that it
- * has synced and has not. Only programs named FAULTS_PROGRAM are touched.
+ * has synced and has not. With FAULTS_LEAK the process leaks so many MiB a minute, which the soak
+ * test has to notice. Only programs named FAULTS_PROGRAM are touched.
  */
 #define _GNU_SOURCE
 #include <errno.h>
@@ -361,6 +362,22 @@ static void *listen_to(void *path) {
   return NULL;
 }
 
+/* Each block points to the one before, so that the compiler keeps them. */
+static void *volatile leaked;
+
+static void *leak(void *mib_a_minute) {
+  size_t bytes = ((uintptr_t)mib_a_minute << 20) / 60;
+  for (;;) {
+    void **block = malloc(bytes);
+    if (!block) die("no memory to leak");
+    memset(block, 1, bytes);
+    *block = leaked;
+    leaked = block;
+    sleep(1);
+  }
+  return NULL;
+}
+
 __attribute__((constructor)) static void begin(void) {
   const char *program = getenv("FAULTS_PROGRAM"), *below = getenv("FAULTS_ROOT");
   const char *control = getenv("FAULTS_CONTROL"), *number;
@@ -375,6 +392,8 @@ __attribute__((constructor)) static void begin(void) {
   }
   pthread_t thread;
   if (control && pthread_create(&thread, NULL, listen_to, copy_of(control)) != 0) die("no thread");
+  uintptr_t rate = (number = getenv("FAULTS_LEAK")) ? strtoul(number, NULL, 10) : 0;
+  if (rate && pthread_create(&thread, NULL, leak, (void *)rate) != 0) die("no thread");
 }
 
 /* --- the calls --- */

@@ -22,6 +22,7 @@ use super::curves::{Curves, Quantity};
 use super::each_kind::number;
 use super::fill::fill;
 use super::history::{Counts, History};
+use super::memory::Role;
 use super::nemesis::{Fault, Nemesis};
 use super::servers::{Servers, Setup};
 use crate::support::{LONG, wait_until};
@@ -61,16 +62,16 @@ impl Sampler {
         for at in 0..servers.count() {
             if let Some(pid) = servers.id(at).filter(|_| servers.runs(at)) {
                 let log_index = log_index(servers, at);
-                self.note(servers.name(at), pid, servers.data(at), log_index);
+                self.note(servers.name(at), Role::Server, pid, servers.data(at), log_index);
             }
         }
         for (at, pid) in servers.agent_ids().into_iter().enumerate() {
             let name = format!("n{}", at + 1);
-            self.note(&name, pid, &servers.path().join(&name), None);
+            self.note(&name, Role::Agent, pid, &servers.path().join(&name), None);
         }
     }
 
-    fn note(&mut self, process: &str, pid: u32, data: &Path, log_index: Option<f64>) {
+    fn note(&mut self, process: &str, role: Role, pid: u32, data: &Path, log_index: Option<f64>) {
         // It may end at any time.
         let Some(memory) = memory(pid) else { return };
         let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).map_or(0, Iterator::count);
@@ -79,6 +80,7 @@ impl Sampler {
         let shown: Vec<_> =
             values.iter().map(|value| value.map_or(String::new(), |v| v.to_string())).collect();
         writeln!(self.file, "{seconds:.1},{process},{pid},{}", shown.join(",")).unwrap();
+        self.curves.note_process(process, role, pid, seconds);
         for (quantity, value) in Quantity::ALL.into_iter().zip(values) {
             if let Some(value) = value {
                 self.curves.note(process, quantity, seconds, value);
