@@ -1,4 +1,4 @@
-"""Runs the benchmarks that the manual quotes, and keeps each result in DIR/NAME.json.
+"""Runs the benchmarks that figures.md quotes, and keeps each result in DIR/NAME.json.
 
 A benchmark that has a result of the same program, command and machine is skipped. If footprint is
 named, a size above its limit is an error.

@@ -1,4 +1,4 @@
-"""Writes the results that measure.py has kept in DIR into benchmarks.md and README.md."""
+"""Writes the results that measure.py has kept in DIR into figures.md."""
 
 import argparse
 import json
@@ -16,7 +16,6 @@ from measure import BENCHMARKS, FGD, PROJECT
 BLOCK = re.compile(r"(<!-- figures: (\w+) -->\n).*?(<!-- /figures -->)", re.DOTALL)
 RECORDS: dict[str, Any] = {}
 Lines = Iterator[str]
-BESIDE_ZOOKEEPER = "{} (ZooKeeper: {})".format
 
 
 def number(value: float, digits: int = 3) -> str:
@@ -50,10 +49,7 @@ def peer(name: str) -> str:
 
 
 def runs(name: str) -> str:
-    command = RECORDS[name]["command"]
-    if command.startswith("scripts/beside-zookeeper"):
-        return "median of 3"
-    found = re.search(r"--runs (\d+)", command)
+    found = re.search(r"--runs (\d+)", RECORDS[name]["command"])
     return f"median of {found[1]}" if found and found[1] != "1" else "single run"
 
 
@@ -86,7 +82,7 @@ def zookeeper_gaps() -> Lines:
 
 
 def headline() -> Lines:
-    """The machine, and the rows that the README has too."""
+    """The machine, and the first rows."""
     machine = RECORDS["store"]["machine"]
     timed = [record for name, record in RECORDS.items() if BENCHMARKS[name].timed]
     day = date.fromisoformat(max(record["date"] for record in timed))
@@ -112,9 +108,6 @@ def headline() -> Lines:
         (update, "a rolling update of 10 web servers under load"),
     ]:
         yield figure("swarm", what, f"{service(one, 'orch')} (Swarm: {service(one, 'swarm')})")
-    what = "writes a second of ZooKeeper clients to three servers, 256 in flight"
-    rates = zookeeper_rates("zookeeper-three", "set")
-    yield figure("zookeeper-three", what, BESIDE_ZOOKEEPER(*rates))
     what = "placements a second through three servers: a million replicas on 5,000 simulated nodes"
     yield figure("durable", what, number(result("durable")[0]["per_second"]))
 
@@ -135,11 +128,6 @@ def service(one: Any, side: str) -> str:
 def servers() -> Lines:
     what = "writes a second to three servers, each on disk on a majority"
     yield figure("store", what, number(result("store")[0]["per_second"]["median"]))
-    what = "writes a second of a single ZooKeeper client that waits for each, to three servers"
-    rates = zookeeper_rates("zookeeper-three", "set_alone")
-    yield figure("zookeeper-three", what, BESIDE_ZOOKEEPER(*rates))
-    what = "pause of writes when the leader is killed"
-    yield figure("zookeeper-gap", what, BESIDE_ZOOKEEPER(*zookeeper_gaps()))
     what = "memory of an idle server; of an idle agent"
     sizes = [f"{number(result('footprint')[role], 2)} MB" for role in ("server", "agent")]
     yield figure("footprint", what, *sizes)
@@ -192,7 +180,8 @@ def services() -> Lines:
         "from the end of a step to the start of the next, with three servers and simulated agents"
     )
     yield figure("workflow", what, duration(result("workflow")["overheads"][0]["p50_ms"]))
-    what = "a step of 100 ms in a new container; in a [warm](workflows.md#warm-steps) one"
+    warm = "[warm](../../src/manual/workflows.md#warm-steps)"
+    what = f"a step of 100 ms in a new container; in a {warm} one"
     yield figure("steps", what, *(duration(one["p50_ms"]) for one in result("steps")))
     what = "from a Git webhook until 1,000 changed jobs are accepted, with simulated agents"
     yield figure("source", what, duration(value("source", "all jobs changed: webhook to accepted")))
@@ -237,6 +226,7 @@ def users() -> Lines:
 
 
 def zookeeper() -> Lines:
+    yield "`scripts/beside-zookeeper one three gap`, median of 3:\n"
     theirs = f"ZooKeeper {peer('zookeeper-one')}"
     yield header("what", "orch, 1 server", f"{theirs}, 1", "orch, 3 servers", f"{theirs}, 3")
     for workload in ("create", "set", "get", "set_alone"):
@@ -368,10 +358,8 @@ def main() -> None:
             name for name, one in RECORDS.items() if one[field] != RECORDS["store"][field]
         ]:
             sys.exit(f"error: {' '.join(other)}: not from the same {what} as store; {remedy}")
-    pages = [PROJECT / "src/manual/benchmarks.md", PROJECT / "README.md"]
-    texts = {page: BLOCK.sub(block, page.read_text()) for page in pages}
-    for page, text in texts.items():
-        page.write_text(text)
+    page = PROJECT / "tests/benchmarks/figures.md"
+    page.write_text(BLOCK.sub(block, page.read_text()))
 
 
 if __name__ == "__main__":

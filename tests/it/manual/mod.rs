@@ -15,6 +15,7 @@ use regex::Regex;
 const README_LINES_MAX: usize = 120;
 const COLUMNS_MAX: usize = 100;
 const VERSION: &str = env!("CARGO_PKG_VERSION");
+const FIGURES: &str = "tests/benchmarks/figures.md";
 
 /// A text of the project, in Markdown.
 struct Document {
@@ -89,7 +90,7 @@ fn pages() -> Vec<Document> {
 /// The manual, and what links into it.
 fn documents() -> Vec<Document> {
     let mut documents = pages();
-    documents.extend(["README.md", "CHANGELOG.md", "src/README.md"].map(Document::read));
+    documents.extend(["README.md", "CHANGELOG.md", "src/README.md", FIGURES].map(Document::read));
     documents
 }
 
@@ -208,15 +209,12 @@ fn the_page_names_of_releases_are_still_found() {
     none(&missing.map(str::to_owned).collect::<Vec<_>>());
 }
 
+/// A table in the manual or the README would change the package after it was measured.
 #[test]
-fn the_readme_s_figures_are_those_of_the_manual() {
-    let readme = Document::read("README.md");
-    let figures = readme.text.split("\n## ").find(|part| part.starts_with("Figures\n")).unwrap();
-    let benchmarks = Document::read("src/manual/benchmarks.md");
-    let rows: Vec<&str> = figures.lines().filter(|line| line.starts_with("| ")).collect();
-    assert!(rows.len() > 4, "{rows:?}");
-    let other = rows.iter().filter(|row| !benchmarks.text.lines().any(|line| line == **row));
-    none(&other.map(|row| format!("not in benchmarks.md: {row}")).collect::<Vec<_>>());
+fn only_one_file_has_tables_of_figures() {
+    let mut documents = documents();
+    documents.retain(|document| document.text.contains("<!-- figures:"));
+    assert_eq!(documents.iter().map(Document::name).collect::<Vec<_>>(), [FIGURES]);
 }
 
 #[test]
