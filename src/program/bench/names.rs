@@ -20,6 +20,7 @@ use crate::consensus::{self, Consensus, Tuning};
 use crate::env::Env;
 use crate::model::agent::{DOMAIN, LegacyDomain};
 use crate::model::allocation::{AllocReport, AllocStatus, Allocation, Health};
+use crate::model::capability::Capabilities;
 use crate::model::expose::{ExposeSpec, Mode};
 use crate::model::job::{JobKind, JobSpec, PortSpec, Protocol, TaskRuntime, TaskSpec};
 use crate::model::name::JobId;
@@ -281,7 +282,7 @@ fn node(number: u32) -> Result<Command, ServerError> {
         volume_roots: Vec::new(),
         port_range: (20_000, 31_999),
         version: String::new(),
-        capabilities: None,
+        capabilities: Some(Capabilities::of_agent()),
     };
     Ok(Command::RegisterNode { spec })
 }

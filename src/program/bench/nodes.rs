@@ -20,6 +20,7 @@ use crate::agent::simulate::{SimulatedAgent, SimulatedStatus};
 use crate::consensus::{self, Consensus};
 use crate::env::Env;
 use crate::model::allocation::AllocStatus;
+use crate::model::capability::Capabilities;
 use crate::model::job::{JobKind, JobSpec, Placement, TaskRuntime, TaskSpec};
 use crate::model::name::NodeName;
 use crate::model::node::{NodeSpec, NodeState};
@@ -327,7 +328,7 @@ async fn connect(
         volume_roots: Vec::new(),
         port_range: (20_000, 31_999),
         version: String::new(),
-        capabilities: None,
+        capabilities: Some(Capabilities::of_agent()),
     };
     describe(number, &mut spec);
     let name = spec.name.clone();

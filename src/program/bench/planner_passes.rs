@@ -8,6 +8,7 @@ use serde::Serialize;
 use super::Spread;
 use crate::clock::SharedClock;
 use crate::model::allocation::{AllocReport, AllocStatus, Health};
+use crate::model::capability::Capabilities;
 use crate::model::job::{JobKind, JobSpec, PortSpec, Protocol, TaskRuntime, TaskSpec};
 use crate::model::name::NameError;
 use crate::model::node::NodeSpec;
@@ -88,7 +89,7 @@ impl ScheduleBench {
                 volume_roots: Vec::new(),
                 port_range: (20_000, 31_999),
                 version: String::new(),
-                capabilities: None,
+                capabilities: Some(Capabilities::of_agent()),
             };
             bench.apply(Command::RegisterNode { spec });
         }

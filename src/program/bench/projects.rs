@@ -12,7 +12,6 @@ use crate::model::project::SettingsPatch;
 use crate::model::quota::Measure;
 use crate::planner::PlanScope;
 use crate::state::Command;
-use crate::state::format::FORMAT;
 use crate::state::projects::ProjectChange;
 
 /// Options of the benchmark.
@@ -38,7 +37,6 @@ pub fn run(options: Options, clock: &SharedClock) -> Result<Vec<PlannerPassRow>,
     let Options { projects, replicas, runs } = options;
     // Two nodes are free.
     let mut bench = ScheduleBench::with_nodes(replicas.div_ceil(PER_NODE) + 2, clock.clone())?;
-    bench.apply(Command::RaiseFormat { format: FORMAT });
     for i in 0..projects {
         let own = replicas / projects + u32::from(i < replicas % projects);
         add_project(&mut bench, &format!("team-{i}"), own / 2, own)?;

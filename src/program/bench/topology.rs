@@ -25,7 +25,6 @@ use crate::rpc::v1::networks_client::NetworksClient;
 use crate::rpc::v1::{NetworkReport, NetworkUpdate};
 use crate::rpc::{pack, unpack};
 use crate::servers::{LocalServer, LocalServers};
-use crate::state::format::Rule;
 use crate::state::{Command, Request, State};
 use crate::tables::{FIGURES, Outcome, failed, figure_row, object};
 use crate::{jobfile, millis, server};
@@ -85,8 +84,7 @@ async fn measure(
     };
     let endpoint = Endpoint::from_shared(format!("http://{addr}")).map_err(setup)?;
     let names = nodes::connect_all_as(options, addr, HeartbeatControl::default(), describe).await?;
-    wait_for(consensus, |state| state.has(Rule::ClusterNetworks) && state.nodes().count() == count)
-        .await;
+    wait_for(consensus, |state| state.nodes().count() == count).await;
 
     for group in 0..count / GROUP_NODES {
         let name = format!("g{group}");
@@ -132,7 +130,6 @@ async fn measure(
 fn describe(number: usize, spec: &mut NodeSpec) {
     spec.runtimes.insert("docker".to_owned());
     spec.attributes.extend([
-        (NodeSpec::OPTIONS.to_owned(), "yes".to_owned()),
         (SUPPORT_ATTRIBUTE.to_owned(), "kernel".to_owned()),
         ("group".to_owned(), format!("g{}", number / GROUP_NODES)),
     ]);

@@ -12,6 +12,7 @@ use tonic::transport::Endpoint;
 
 use super::error::{ServerError, setup};
 use crate::model::allocation::{AllocReport, AllocStatus, Assignment, Health};
+use crate::model::capability::Capabilities;
 use crate::model::name::AllocId;
 use crate::model::node::NodeSpec;
 use crate::model::resources::Resources;
@@ -70,7 +71,7 @@ pub(super) async fn connect(
         agent_id: number as u64 + 1,
         address: "127.0.0.1".to_owned(),
         class: String::new(),
-        attributes: BTreeMap::from([(NodeSpec::OPTIONS.to_owned(), "yes".to_owned())]),
+        attributes: BTreeMap::new(),
         resources: Resources {
             cpu_milli: work.capacity * 100,
             memory: 64 << 30,
@@ -82,7 +83,7 @@ pub(super) async fn connect(
         volume_roots: Vec::new(),
         port_range: (20_000, 31_999),
         version: String::new(),
-        capabilities: None,
+        capabilities: Some(Capabilities::of_agent()),
     };
     let endpoint = Endpoint::from_shared(format!("http://{addr}")).map_err(setup)?;
     let channel = endpoint.tcp_nodelay(true).connect().await.map_err(setup)?;

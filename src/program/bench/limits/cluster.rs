@@ -18,7 +18,6 @@ use crate::model::resources::Resources;
 use crate::model::time::{Millis, Timestamp};
 use crate::model::variable::Layer;
 use crate::model::work::WorkMeter;
-use crate::state::format::FORMAT;
 use crate::state::projects::ProjectChange;
 use crate::state::variables::{VariableChange, VariableEdit};
 use crate::state::{Command, Placement, Placements, Stamp, State};
@@ -126,7 +125,7 @@ impl StateBuilder {
         let create =
             ProjectChange::Create { edit: Box::default(), inactive: false, by: String::new() };
         let first = Command::RegisterNode { spec: node(0) };
-        self.apply([Command::RaiseFormat { format: FORMAT }, project(create), first]);
+        self.apply([project(create), first]);
         let commands = (case.prepare)(self);
         (std::mem::take(&mut self.state), commands)
     }

@@ -14,7 +14,6 @@ use crate::model::name::{AllocId, NodeName};
 use crate::model::node::NodeSpec;
 use crate::model::time::{Millis, Timestamp};
 use crate::planner::{PlanInputs, Planner};
-use crate::state::format::FORMAT;
 use crate::state::{Command, Reply, Stamp, State};
 
 /// How long an idle planner may leave replicas unplaced, in milliseconds of cluster time.
@@ -31,7 +30,6 @@ impl MemoryCluster {
     pub(super) fn new(nodes: Vec<NodeSpec>) -> Result<Self, BenchError> {
         let now = Timestamp(1_800_000_000_000);
         let mut cluster = Self { state: State::default(), planner: Planner::default(), now };
-        cluster.apply(Command::RaiseFormat { format: FORMAT })?;
         for spec in nodes {
             cluster.apply(Command::RegisterNode { spec })?;
         }

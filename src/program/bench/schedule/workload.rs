@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use crate::model::capability::Capabilities;
 use crate::model::gpu::MODEL_ATTRIBUTE;
 use crate::model::job::{JobKind, JobSpec, TaskRuntime, TaskSpec};
 use crate::model::name::NameError;
@@ -119,7 +120,6 @@ pub(super) fn node(number: u32) -> Result<NodeSpec, NameError> {
     let attributes = [
         ("zone", ["z0", "z1", "z2"][number as usize % 3]),
         ("disk", if number % 10 == 9 { "hdd" } else { "ssd" }),
-        (NodeSpec::OPTIONS, "yes"),
     ];
     let attributes = attributes.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned()));
     Ok(NodeSpec {
@@ -133,6 +133,6 @@ pub(super) fn node(number: u32) -> Result<NodeSpec, NameError> {
         volume_roots: Vec::new(),
         port_range: (20_000, 31_999),
         version: String::new(),
-        capabilities: None,
+        capabilities: Some(Capabilities::of_agent()),
     })
 }
