@@ -1,6 +1,6 @@
 <!-- Backups, restores, removals and recoveries that are in progress. Moves have their own list. -->
 <script lang="ts">
-  import { Refused, type Schemas, send } from '../lib/api';
+  import { type Schemas, send } from '../lib/api';
   import type { Action } from '../lib/ask.svelte';
   import { now } from '../lib/now.svelte';
   import { Resource, list } from '../lib/rest.svelte';
@@ -15,16 +15,11 @@
 
   type Row = Schemas['Page_InProgressRow']['items'][number];
   const key = ({ kind, project, what, id }: Row) => `${kind} ${project} ${what} ${id}`;
-  /** A server of an older release does not have the route. */
-  function withoutRoute(error: unknown): Row[] {
-    if (error instanceof Refused && error.status === 404) return [];
-    throw error;
-  }
   let lastKeys: string | undefined;
   const work = new Resource<Row[]>(
     async (signal) => {
       const query = { project: session.project };
-      const all = await list<Row>('/v1/operations', query, signal).catch(withoutRoute);
+      const all = await list<Row>('/v1/operations', query, signal);
       const rows = all.filter((row) => row.kind !== 'move');
       const keys = rows.map(key).join();
       if (keys !== (lastKeys ?? keys)) changed();
