@@ -209,40 +209,6 @@ fn a_process_has_a_weight_limits_and_groups() {
     assert_eq!(file("pids", "pids.max"), "50");
 }
 
-/// A server that knows the first format only stands for one of release 0.1.0.
-#[test]
-fn a_stored_job_keeps_its_cap_until_it_is_submitted_again() {
-    let mut cluster = Cluster::empty();
-    cluster.add_server("s1", &[]);
-    cluster.set_environment("s1", "ORCH_TEST_FORMAT", Some("1"));
-    cluster.start_member("s1");
-    cluster.agent("n1", &["--runtime", "process"]);
-    let text = "job: web\nreplicas: 1\ncommand: sleep 1000\nstop_grace: 1s\n\
-                resources: { cpu: 0.5 }\n";
-    cluster.run(text).ok();
-    let limits = |cluster: &Cluster| {
-        let spec = cluster.orch(&["inspect", "web", "-o", "json"]).ok().json();
-        (spec["resources"]["cpu"].clone(), spec["limits"]["cpu"].clone())
-    };
-    assert_eq!(limits(&cluster), (json!(0.5), json!(0.5)));
-    let file = cluster.job_file(&format!("{text}ulimits: {{ nofile: 100 }}\n"));
-    let refused = cluster.orch(&["run", &file]);
-    assert_ne!(refused.code, 0, "{refused}");
-    refused.says(&["upgrade every server"]);
-
-    cluster.stop("s1");
-    cluster.set_environment("s1", "ORCH_TEST_FORMAT", None);
-    cluster.start_member("s1");
-    let file = cluster.job_file(text);
-    wait_until("a plan without the limit", LONG, || {
-        let plan = cluster.orch(&["plan", &file]);
-        if plan.stdout.contains("- limits.cpu: 0.5") { Ok(()) } else { Err(plan.to_string()) }
-    });
-    assert_eq!(limits(&cluster), (json!(0.5), json!(0.5)));
-    cluster.run(text).ok();
-    assert_eq!(limits(&cluster), (json!(0.5), Value::Null));
-}
-
 #[test]
 fn all_checks_of_a_task_must_pass() {
     let cluster = Cluster::single("process");

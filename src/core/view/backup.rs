@@ -43,18 +43,15 @@ pub struct BackupSettings {
     /// How many of the newest snapshots of each volume are kept, however old they are [default: 3].
     pub keep_last: Option<u32>,
     /// The number of weekly snapshots to keep. For example, 8 keeps the last snapshot of each of
-    /// the last 8 weeks that have snapshots. Works only once all servers run orch 0.5 or later
-    /// (storage format 5).
+    /// the last 8 weeks that have snapshots.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep_weekly: Option<u32>,
     /// The number of monthly snapshots to keep. For example, 6 keeps the last snapshot of each of
-    /// the last 6 months that have snapshots. Works only once all servers run orch 0.5 or later
-    /// (storage format 5).
+    /// the last 6 months that have snapshots.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep_monthly: Option<u32>,
     /// The number of yearly snapshots to keep. For example, 3 keeps the last snapshot of each of
-    /// the last 3 years that have snapshots. Works only once all servers run orch 0.5 or later
-    /// (storage format 5).
+    /// the last 3 years that have snapshots.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep_yearly: Option<u32>,
     /// Shell commands to run before volumes are saved, for example to dump a database. Each key is
@@ -229,9 +226,7 @@ pub struct BackupRunRow {
     /// A warning from the run, for example that a volume seems to have lost data, or that the
     /// removal of old snapshots was postponed.
     pub warning: Option<String>,
-    /// The expired snapshots that the run has removed, if any. Set only once all servers run orch
-    /// 0.5 or later (storage format 5). Until then, the run's field `warning` reports the removed
-    /// snapshots in words.
+    /// The expired snapshots that the run has removed, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub removed: Option<BackupRemovedRow>,
 }
@@ -332,8 +327,8 @@ pub struct BackupSnapshotRow {
     /// The names of the volumes in the snapshot, or `cluster` if it has the cluster's state.
     pub contents: Vec<String>,
     /// Whether the snapshot may be inconsistent. True if the job that uses the volumes kept running
-    /// during the backup, and files changed in that time. Agents older than version 0.5.0 don't
-    /// record such changes.
+    /// during the backup, and files changed in that time. Snapshots from before orch 0.5.0 have
+    /// no record of such changes.
     #[serde(default)]
     pub may_be_torn: bool,
     /// The size of the snapshot's contents, in bytes.
@@ -342,8 +337,8 @@ pub struct BackupSnapshotRow {
     /// True if a saved volume has since been reset or removed on the node where the snapshot was
     /// taken. Also true if another cluster made the snapshot.
     pub earlier: bool,
-    /// The ID of the cluster that made the snapshot. Absent if the snapshot was made by an agent
-    /// older than version 0.5.0, which does not record the ID.
+    /// The ID of the cluster that made the snapshot. Absent if the snapshot was made before
+    /// orch 0.5.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<String>,
     /// Whether this cluster made the snapshot, and not another cluster that uses the same
@@ -381,9 +376,7 @@ pub struct RestoreBackupQuery {
     /// The backup's project [default: the project `default`].
     pub project: Option<String>,
     /// Whether to answer with 202 as soon as the cluster has recorded the request, instead of
-    /// waiting until the volume is restored. Works only once all servers run orch 0.5 or later
-    /// (storage format 5). Until then, an upgraded server ignores the parameter, and a server with
-    /// orch 0.4.0 or older answers with status 400.
+    /// waiting until the volume is restored.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub detach: bool,
 }

@@ -102,7 +102,7 @@ pub struct EventRow {
 }
 
 impl EventRow {
-    /// The value of `subject`, which servers of older releases don't send.
+    /// The value of `subject`, from the other fields.
     pub fn describe_subject(&self) -> String {
         let project = self.project.as_deref().unwrap_or("default");
         let named = |name: &str| {

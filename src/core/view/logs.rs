@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::IntoParams;
 
-/// A header of responses with logs. A server that does not send it takes `status>=500` for a field
-/// named `status>`.
+/// A header of responses with logs. Without it, the command line of 0.5.0 refuses the result of a
+/// comparison such as `status>=500`.
 pub const COMPARISONS_HEADER: &str = "orch-log-comparisons";
 
 /// Parameters for reading the logs of one allocation. An allocation is one placement of a job's

@@ -8,7 +8,6 @@ use utoipa::ToSchema;
 use super::allocation::AllocationRow;
 use super::deployment::{DeploymentRow, DeploymentState};
 use super::job::{JobState, JobStatus};
-use crate::model::reason::legacy;
 use crate::volume::{JobVolume, VolumeCopyState};
 
 /// A command that a response suggests to the user as the next step.
@@ -75,10 +74,7 @@ pub fn next_steps(status: &JobStatus, name: &str) -> Vec<NextStep> {
     }
     if let Some(unplaced) = &status.unplaced {
         let has = |code| {
-            unplaced.refusals.iter().any(|refusal| {
-                let sent = refusal.reason_code.as_deref();
-                sent.or_else(|| legacy::refusal_code(&refusal.reason, &row.project)) == Some(code)
-            })
+            unplaced.refusals.iter().any(|refusal| refusal.reason_code.as_deref() == Some(code))
         };
         if has("no_docker_runtime") {
             add(

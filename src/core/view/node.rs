@@ -99,9 +99,8 @@ pub struct NodeStatus {
     /// The node's summary, with the same fields as in the list of nodes.
     #[serde(flatten)]
     pub row: NodeRow,
-    /// The names of the features that the node's agent supports. Absent if the agent or a server is
-    /// older than orch 0.5, or if the servers still store the cluster's state in a format from
-    /// before orch 0.5 (below format 5).
+    /// The names of the features that the node's agent supports. Absent if the agent has not
+    /// connected since it ran a release before orch 0.5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub capabilities: Option<Vec<String>>,
     /// The host directories whose contents jobs may mount, as set with the agent's `--volume-root`.

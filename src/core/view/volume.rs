@@ -369,8 +369,7 @@ pub struct RemoveVolume {
     pub process: bool,
     /// Whether to respond with status 202 as soon as the deletion is accepted, instead of waiting
     /// until the volume is deleted. This parameter has no effect if the volume's data is already
-    /// gone. It works only once all servers run orch 0.5 or later (storage format 5). Servers of
-    /// orch 0.4.0 or older refuse the parameter with status 400.
+    /// gone.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub detach: bool,
 }

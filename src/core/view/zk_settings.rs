@@ -27,8 +27,7 @@ pub struct ZkServer {
     pub reachable: bool,
     /// Whether the server has an endpoint, with or without TLS.
     pub has_endpoint: bool,
-    /// The endpoint's settings; null if the server is unreachable, has no endpoint, or runs orch
-    /// 0.2.0, which does not report them.
+    /// The endpoint's settings; null if the server is unreachable or has no endpoint.
     pub settings: Option<ZkSettings>,
 }
 

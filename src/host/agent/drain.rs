@@ -9,7 +9,6 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
-use tonic::Code;
 
 use super::error::AgentError;
 use super::event::Event;
@@ -40,8 +39,6 @@ enum DrainCallError {
     Unreachable { server: String, source: DialError },
     #[error("{server}: timed out")]
     Timeout { server: String },
-    #[error("{server}: this server is too old for --drain-on-stop; upgrade it")]
-    TooOld { server: String },
     #[error("{server}: {message}")]
     Failed { server: String, message: String },
 }
@@ -205,9 +202,6 @@ async fn send(
         .map_err(|source| DrainCallError::Unreachable { server: server.to_owned(), source })?;
     match AgentsClient::new(channel).leave(request).await {
         Ok(reply) => Ok(reply.into_inner()),
-        Err(status) if status.code() == Code::Unimplemented => {
-            Err(DrainCallError::TooOld { server: server.to_owned() })
-        }
         Err(status) => Err(DrainCallError::Failed {
             server: server.to_owned(),
             message: status.message().to_owned(),

@@ -115,7 +115,6 @@ fn attributes(config: &Config) -> BTreeMap<String, String> {
         ("kernel".to_owned(), text(name.release())),
         ("hostname".to_owned(), text(name.nodename())),
         ("cpus".to_owned(), cores().to_string()),
-        (NodeSpec::OPTIONS.to_owned(), "yes".to_owned()),
     ]);
     if config.attributes.contains_key("arch") {
         attributes.insert(NodeSpec::DETECTED_ARCH.to_owned(), std::env::consts::ARCH.to_owned());

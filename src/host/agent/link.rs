@@ -699,7 +699,8 @@ impl LeaderStream {
             Some(to_agent::Message::FetchImages(fetch)) => {
                 let job = fetch.job.parse().map_err(LeaderMessageError::InvalidJob)?;
                 let spec = rpc::unpack(&fetch.spec).map_err(LeaderMessageError::MalformedImages)?;
-                let choices = rpc::unpack(&fetch.choices).unwrap_or_default();
+                let choices =
+                    rpc::unpack(&fetch.choices).map_err(LeaderMessageError::MalformedImages)?;
                 let fetch =
                     ImagePrefetch { job, version: fetch.version, spec: Box::new(spec), choices };
                 self.incoming.push_back(Event::Fetch(fetch));

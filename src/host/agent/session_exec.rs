@@ -47,20 +47,18 @@ fn exec_spec(request: CustomExecRequest) -> Result<ExecSpec, SessionFailure> {
 }
 
 /// Gives a task the networks of the one that has the address: its command runs without that task.
-/// False if it belongs on cluster networks, but has no address.
-fn take_cluster_networks(assignment: &mut Assignment, name: &str) -> bool {
+fn take_cluster_networks(assignment: &mut Assignment, name: &str) {
     let job = &assignment.spec;
     let mut tasks = job.tasks.iter();
     let at = tasks.position(|task| task.name.as_str() == name && job.is_on_cluster_networks(task));
-    let Some((at, owner)) = at.zip(job.cluster_task()) else { return true };
+    let Some((at, owner)) = at.zip(job.cluster_task()) else { return };
     if assignment.grant.address.is_none() {
-        return false;
+        return;
     }
     let networks = owner.options.networks.clone();
     let options = &mut Arc::make_mut(&mut assignment.spec).tasks[at].options;
     options.network_of = None;
     options.networks = networks;
-    true
 }
 
 async fn receive_secrets(
@@ -108,11 +106,7 @@ impl AgentSession {
         let command = exec_spec(request.command.unwrap_or_default())?;
         let mut assignment: Assignment = rpc::unpack(&request.assignment)
             .map_err(|error| SessionFailure::refused(format!("{error}; upgrade the agent")))?;
-        // A server that sends an ID warns by itself.
-        if !take_cluster_networks(&mut assignment, task) && request.id == 0 {
-            let warning = rpc::outside_networks_warning("upgrade the servers", command.tty);
-            self.send(Frame::Stderr(warning.into())).await?;
-        }
+        take_cluster_networks(&mut assignment, task);
         let permit = ContainerPermit::acquire(assignment.spec.project.as_str())?;
         let EngineAccess { docker, owner, config, dns, secrets, blobs, tasks } =
             self.engine().await?;
@@ -128,8 +122,7 @@ impl AgentSession {
         let handle =
             tasks.into_iter().find(|task| task.key == replica).and_then(|task| task.handle);
         // An ID that no allocation has gives it its own name, config files and secrets.
-        order.key.alloc =
-            AllocId::of_command(if request.id == 0 { self.clock.random() } else { request.id });
+        order.key.alloc = AllocId::of_command(request.id);
         let claim = order.cluster_address.map(|_| self.network.claim(order.key.alloc));
         let values = receive_secrets(&order, incoming).await?;
         let secrets = secrets.inject_one_off(&mut order, replica, &values).await?;

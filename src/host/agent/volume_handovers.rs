@@ -2,8 +2,7 @@
 //! restored or removed. A cluster that has lost the record of the move learns it from the listing.
 //!
 //! Each has a file in `handovers` in the data directory. A move back keeps the file, since that move
-//! may fail and leave an incomplete copy. The file's first line is for people: the package shows it
-//! when it keeps an older release, which does not know these files, from joining a new cluster.
+//! may fail and leave an incomplete copy. The file's first line is for people.
 
 #![expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
 

@@ -1,5 +1,4 @@
-//! Finds the addresses of nodes and servers that are known only by name, for example because an
-//! agent of an earlier release reports no address.
+//! Finds the addresses of nodes and servers that are known only by name.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -6,7 +6,6 @@ use std::io;
 use std::sync::{OnceLock, mpsc};
 use std::time::Duration;
 
-use orch_model::reason::legacy::DAMAGED_DATA;
 use orch_rpc::backup::BackupWorkerError;
 use rustic_core::RusticError;
 
@@ -41,7 +40,7 @@ pub(crate) fn library_error(error: impl AsRef<RusticError>) -> io::Error {
     let text = error.as_ref().display_log();
     let summary = messages::error_summary(&text);
     if messages::is_decryption_error(&text) {
-        let why = format!("{DAMAGED_DATA}: {summary}; {CHECK}");
+        let why = format!("damaged data: {summary}; {CHECK}");
         return io::Error::other(BackupWorkerError::DamagedData(why));
     }
     io::Error::other(format!("repository: {summary}; {CHECK}"))
@@ -71,7 +70,7 @@ pub(crate) fn supervise<T: Send + 'static>(
     log::set_max_level(log::LevelFilter::Warn);
     std::panic::set_hook(Box::new(|panic| match panic.payload_as_str().unwrap_or_default() {
         text if messages::is_decryption_panic(text) => {
-            fail_with(BackupWorkerError::DamagedData(format!("{DAMAGED_DATA}; {CHECK}")));
+            fail_with(BackupWorkerError::DamagedData(format!("damaged data; {CHECK}")));
         }
         text => fail(format!("{text:.300}; {CHECK}")),
     }));

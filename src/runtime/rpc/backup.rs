@@ -93,17 +93,16 @@ pub enum WorkerTask {
         snapshot: String,
         item: BackupItem,
         into: PathBuf,
-        /// Leaves out what can't be read. An agent without `RestoresDamaged` ignores it.
+        /// Leaves out what can't be read.
         #[serde(default)]
         allow_damaged: bool,
     },
     /// Removes the expired snapshots of a backup, and the data that only they have.
-    /// An agent without `KeepsSnapshots` would ignore all that keeps snapshots, so it never gets this.
     Expire(Box<ExpiryQuery>),
     /// The same for one snapshot, with the IDs that the server has listed and found complete.
     /// Without them, its data stays until the next prune. Only servers run it.
     Forget(String, Option<BTreeSet<String>>),
-    /// Compares the snapshots of each volume. Only servers run it, since older agents can't.
+    /// Compares the snapshots of each volume. Only servers run it.
     FindLosses(LossQuery),
     /// Returns all snapshots before an expiry, and warns of those whose trees are gone. It fails if
     /// the listing omits one of these IDs that exists. Only servers run it.
@@ -221,7 +220,7 @@ pub enum BackupWorkerError {
 pub struct AgentBackupJob {
     pub job: WorkerJob,
     pub volumes: VolumeStep,
-    /// Asks for `backup_progress` frames, at which servers below format 5 may end the session.
+    /// Asks for `backup_progress` frames. Without it, agents of 0.5.0 send none.
     #[serde(default)]
     pub reports_progress: bool,
 }

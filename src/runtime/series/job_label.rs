@@ -1,8 +1,7 @@
 //! The label `job`, which tells the targets of a node apart.
 //!
 //! It follows from a series' name and other labels, and is added by the server that answers a
-//! query. So what earlier releases stored or still send continues as the same series, and servers
-//! of two releases never see one series under two names.
+//! query. So what earlier releases have stored continues as the same series.
 
 use super::SampleGroup;
 use super::labels::Labels;
@@ -100,7 +99,7 @@ pub(crate) fn added(stored: &Labels) -> Option<Labels> {
         if job == own {
             return None;
         }
-        // Agents of 0.2 pass on a task's label of this name.
+        // Series that release 0.2 has stored can have a task's own label of this name.
         let mut exported = format!("exported_{LABEL}");
         while !stored.get(&exported).is_empty() {
             exported.insert_str(0, "exported_");
@@ -111,7 +110,7 @@ pub(crate) fn added(stored: &Labels) -> Option<Labels> {
         return None;
     }
     Some(match name {
-        // Agents of 0.2 send the average of all CPUs as CPU 0. If the real one continued that
+        // Release 0.2 has stored the average of all CPUs as CPU 0. If the real one continued that
         // counter, `rate` would see a jump.
         "node_cpu_seconds_total" => stored.with("cpu", "average").with(LABEL, HOST),
         ALLOCATION => stored.with(LABEL, STATE),

@@ -115,7 +115,7 @@ pub(crate) struct AssignmentSnapshot {
 pub(crate) struct StopOrder {
     pub(crate) id: AllocId,
     pub(crate) generation: u64,
-    /// Its job keeps running, as in an update. Servers of release 0.4.0 never say so.
+    /// Its job keeps running, as in an update.
     pub(crate) job_continues: bool,
     /// Set for adopted containers, which have no labels to find them by.
     pub(crate) assignment: Option<Assignment>,

@@ -110,7 +110,7 @@ fn cpu_times(group: &mut SampleGroup, stat: &str) -> usize {
     for (cpu, values) in cpu_lines(stat) {
         cores += 1;
         for (mode, ticks) in MODES.into_iter().zip(values) {
-            // Without `job`, servers take it for the average that earlier agents send.
+            // Without `job`, servers take it for the average in series of release 0.2.0.
             let labels = [("cpu", cpu), ("mode", mode), (job_label::LABEL, job_label::HOST)];
             group.add_with("node_cpu_seconds_total", labels, ticks / TICKS_PER_SECOND);
         }

@@ -25,7 +25,6 @@ use crate::model::cluster_network::{
     HOST_ATTRIBUTE, MemberWarning, PROXY_ATTRIBUTE, Tunnel, VIP_ATTRIBUTE,
 };
 use crate::model::node::NodeSpec;
-use crate::model::reason::legacy;
 use crate::net::{KeepAlive, MemberClient, host_id};
 use crate::network::dns::Dns;
 use crate::rpc;
@@ -212,8 +211,7 @@ impl NetworkFollower {
                     why = status.message(),
                     "cluster networks are not followed"
                 );
-                let is_revoked = status.metadata().contains_key(crate::rpc::REVOKED)
-                    || legacy::is_revocation(status.message());
+                let is_revoked = status.metadata().contains_key(crate::rpc::REVOKED);
                 if status.code() == Code::PermissionDenied && is_revoked {
                     // Fails if there is no file.
                     let _ = self.on_node(NodeNetwork::discard_keys).await;

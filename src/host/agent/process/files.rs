@@ -109,7 +109,7 @@ pub(super) struct TaskJob {
     pub(super) scope: Option<(TaskGroups, CgroupLimits)>,
     #[serde(default)]
     pub(super) bounds: ProcessBounds,
-    /// The names of its volumes; none from agents up to release 0.4.
+    /// The names of its volumes; none in files that releases up to 0.4 have written.
     #[serde(default)]
     pub(super) volumes: Option<Vec<String>>,
 }

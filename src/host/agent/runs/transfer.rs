@@ -23,7 +23,6 @@ use crate::env::Env;
 use crate::env::file::ChunkedFile;
 use crate::limits::{FILE_CHUNK_BYTES, RPC_MESSAGE_BYTES_MAX};
 use crate::model::name::AllocId;
-use crate::model::reason::legacy;
 use crate::net::MemberClient;
 use crate::rpc::v1::files_client::FilesClient;
 use crate::rpc::{NEVER_STORED, v1};
@@ -37,8 +36,6 @@ pub(super) const COPIES: usize = 2;
 const ROUNDS_MIN: usize = 3;
 /// A server that has failed is tried last for this long.
 const FAILURE_MEMORY: Duration = Duration::from_secs(60);
-/// The slowest disk, in bytes per second: release 0.2.0 syncs a file only at its end.
-const SYNC_RATE: u64 = 20 << 20;
 const CHUNKS_IN_FLIGHT: usize = 4;
 
 #[derive(Debug, Clone, Copy)]
@@ -96,8 +93,7 @@ enum TransferError {
 impl From<Status> for TransferError {
     fn from(status: Status) -> Self {
         match status.code() {
-            // Release 0.2.0 uses this code too if it lags, and does not know the caller's attempt.
-            Code::NotFound if !legacy::is_unknown_attempt(status.message()) => {
+            Code::NotFound => {
                 Self::Absent { never_stored: status.metadata().contains_key(NEVER_STORED) }
             }
             Code::DataLoss => Self::Corrupt,
@@ -258,8 +254,7 @@ impl TransferClient {
                 let is_last = piece.length.is_some();
                 if within(stall, pieces.send(piece)).await?.is_err() || is_last {
                     drop(pieces);
-                    let sync = Duration::from_secs(spool.size / SYNC_RATE);
-                    return within(stall + sync, std::future::pending()).await;
+                    return within(stall, std::future::pending()).await;
                 }
                 let data = file.read(FILE_CHUNK_BYTES).await.map_err(unreadable)?;
                 let length = data.is_empty().then_some(spool.size);
@@ -362,6 +357,7 @@ impl TransferClient {
             }
             piece = within(self.timeouts.stall, rest.message()).await??.ok_or_else(incomplete)?;
         };
+        // A file that release 0.2.0 has stored has no checksum.
         let is_intact = expected.is_empty() || expected == hasher.checksum().0[..];
         if length == hasher.size() && is_intact { Ok(()) } else { Err(TransferError::Corrupt) }
     }

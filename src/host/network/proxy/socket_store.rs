@@ -56,12 +56,9 @@ pub fn inherit_sockets() {
 }
 
 /// Passes the sockets that no listener has to a program that replaces this process, as systemd
-/// would. For an older release it closes them, since that would find its own ports taken.
+/// would.
 pub fn pass_sockets(command: &mut Command) {
-    let mut sockets = std::mem::take(&mut *INHERITED.lock());
-    if !sockets.is_empty() && !socket_watchdog::is_known_to(command.get_program()) {
-        sockets.clear();
-    }
+    let sockets = std::mem::take(&mut *INHERITED.lock());
     // Unlike the original, a duplicate stays open in the next program.
     let duplicates = sockets.iter().filter_map(|socket| rustix::io::dup(socket).ok());
     let numbers: Vec<_> = duplicates.map(OwnedFd::into_raw_fd).collect();

@@ -4,7 +4,6 @@
 //! command of the unit runs. So a stopping proxy leaves a process behind. That ends as soon as the
 //! other end of its connection, which is in the store too, is closed.
 
-use std::ffi::OsStr;
 use std::io::{self, Read as _, Write as _};
 use std::net::Shutdown;
 use std::os::fd::{AsFd as _, OwnedFd};
@@ -24,21 +23,10 @@ const TIMEOUT_MS: u64 = 5000;
 /// Starts a watchdog, and returns the connection on which it expects the sockets.
 pub(super) fn start() -> io::Result<UnixStream> {
     let (own, other) = UnixStream::pair()?;
-    watchdog_command(OsStr::new("/proc/self/exe"), other).spawn().map(|_| own)
-}
-
-/// Whether a program has a watchdog. Releases without one don't take sockets either.
-pub(super) fn is_known_to(program: &OsStr) -> bool {
-    let Ok((own, other)) = UnixStream::pair() else { return false };
-    drop(own);
-    watchdog_command(program, other).status().is_ok_and(|status| status.success())
-}
-
-fn watchdog_command(program: &OsStr, connection: UnixStream) -> Command {
-    let mut command = Command::new(program);
+    let mut command = Command::new("/proc/self/exe");
     command.arg0("orch").arg(WATCHDOG_COMMAND);
-    command.stdin(OwnedFd::from(connection)).stdout(Stdio::null()).stderr(Stdio::null());
-    command
+    command.stdin(OwnedFd::from(other)).stdout(Stdio::null()).stderr(Stdio::null());
+    command.spawn().map(|_| own)
 }
 
 /// Ends the watchdog at the other end. Returns false if it has already given up the sockets.

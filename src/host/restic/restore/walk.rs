@@ -6,7 +6,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use orch_model::limits::{UNREAD_PATH_BYTES_MAX, UNREAD_PATHS_KEPT};
-use orch_model::reason::legacy::DAMAGED_DATA;
 use orch_rpc::backup::{BackupWorkerError, UnreadPaths};
 use parking_lot::Mutex;
 use rustic_core::TreeId;
@@ -70,7 +69,7 @@ impl<'r> ItemRestore<'r> {
 
     /// The error for data that can't be read, unless the repository has changed meanwhile.
     pub(super) fn damaged(&self, what: &str, remedy: &str) -> io::Error {
-        let why = format!("{DAMAGED_DATA}: {what} can't be read; {remedy}; {CHECK}");
+        let why = format!("damaged data: {what} can't be read; {remedy}; {CHECK}");
         let changed = self.reader.check_unchanged().err();
         changed.unwrap_or_else(|| io::Error::other(BackupWorkerError::DamagedData(why)))
     }

@@ -14,12 +14,12 @@ use crate::rpc::v1::files_server::{Files, FilesServer};
 enum Mock {
     /// Has this text in this version.
     Has(&'static str, u64),
-    /// Release 0.2.0, which sends no header.
-    Old(&'static str),
+    /// Has stored this text without a checksum.
+    Unchecked(&'static str),
     Corrupt,
     Absent,
     NeverStored,
-    /// Release 0.2.0 that does not know the attempt yet.
+    /// Does not know the attempt yet.
     Lagging,
     /// Stops in the middle of a transfer.
     Frozen,
@@ -59,11 +59,14 @@ impl Files for Mock {
         };
         let (text, header, length) = match *self {
             Self::Has(text, version) => (text, header(text, version), Some(text.len() as u64)),
-            Self::Old(text) => (text, None, Some(text.len() as u64)),
+            Self::Unchecked(text) => {
+                let size = text.len() as u64;
+                (text, Some(v1::FileHeader { size, ..Default::default() }), Some(size))
+            }
             Self::Corrupt => ("bad", header("god", 9), Some(3)),
             Self::Frozen => ("half", header("half and more", 9), None),
             Self::Absent => return Err(Status::not_found("")),
-            Self::Lagging => return Err(Status::not_found("there is no attempt a2")),
+            Self::Lagging => return Err(Status::unavailable("")),
             Self::NeverStored => {
                 let mut status = Status::not_found("");
                 status.metadata_mut().insert(NEVER_STORED, 1.into());
@@ -134,7 +137,7 @@ async fn a_frozen_server_holds_no_transfer() {
 
 #[tokio::test]
 async fn the_newest_intact_copy_is_used() {
-    assert_eq!(fetch(&[Mock::Corrupt, Mock::Old("a")], false).await.unwrap(), "a");
+    assert_eq!(fetch(&[Mock::Corrupt, Mock::Unchecked("a")], false).await.unwrap(), "a");
     assert_eq!(fetch(&[Mock::Corrupt, Mock::Absent], false).await, Err(FetchError::Corrupt));
     let versions = [Mock::Has("old", 1), Mock::Corrupt, Mock::Has("new", 2)];
     assert_eq!(fetch(&versions, true).await.unwrap(), "new");
