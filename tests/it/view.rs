@@ -1,8 +1,12 @@
 //! Unit tests of `view`, which stand here so that it is compiled once.
 
+use std::collections::BTreeSet;
+
 use orch::model::time::Timestamp;
+use orch::query::prices::read_prices;
 use orch::view::time::Time;
 use orch::view::volume::{VolumeCopyState, matches_name};
+use serde_json::Value;
 
 #[test]
 fn a_time_reads_as_it_is_written() {
@@ -42,4 +46,60 @@ fn a_state_of_a_later_release_is_shown_and_written_back() {
         assert_eq!(state.to_string(), name);
         assert_eq!(serde_json::to_value(&state).unwrap(), json);
     }
+}
+
+/// Adds the names of the schemas that `value` refers to, also through others.
+fn add_references<'a>(value: &'a Value, schemas: &'a Value, names: &mut BTreeSet<&'a str>) {
+    match value {
+        Value::String(text) => {
+            if let Some(name) = text.strip_prefix("#/components/schemas/")
+                && names.insert(name)
+            {
+                add_references(&schemas[name], schemas, names);
+            }
+        }
+        Value::Array(all) => all.iter().for_each(|one| add_references(one, schemas, names)),
+        Value::Object(all) => all.values().for_each(|one| add_references(one, schemas, names)),
+        _ => {}
+    }
+}
+
+#[test]
+fn no_type_of_a_response_refuses_unknown_fields() {
+    let api = serde_json::to_value(orch::api::openapi(orch::node::ADDED_ROUTES)).unwrap();
+    let schemas = &api["components"]["schemas"];
+    // What clients send over WebSockets is in no request body.
+    let mut requests = BTreeSet::from(["ExecControl", "TopicSocketRequest"]);
+    for name in requests.clone() {
+        add_references(&schemas[name], schemas, &mut requests);
+    }
+    let mut responses = BTreeSet::new();
+    for path in api["paths"].as_object().unwrap().values() {
+        for operation in path.as_object().unwrap().values() {
+            add_references(&operation["requestBody"], schemas, &mut requests);
+            for (status, response) in operation["responses"].as_object().unwrap() {
+                if status != "101" {
+                    add_references(response, schemas, &mut responses);
+                }
+            }
+        }
+    }
+    // Nor is what servers send over them in a response.
+    for (name, schema) in schemas.as_object().unwrap() {
+        if !requests.contains(name.as_str()) {
+            responses.insert(name.as_str());
+            add_references(schema, schemas, &mut responses);
+        }
+    }
+    let refuses =
+        |name: &str| schemas[name].to_string().contains(r#""additionalProperties":false"#);
+    assert!(refuses("ScaleRequest") && responses.contains("BackupSettings"));
+    responses.retain(|name| refuses(name));
+    assert!(responses.is_empty(), "remove deny_unknown_fields from {responses:?}");
+}
+
+#[test]
+fn prices_with_an_unknown_field_are_refused() {
+    let problem = read_prices(br#"{"cpu": 1, "disk": 2}"#).unwrap_err();
+    assert!(problem.detail.contains("unknown field `disk`"), "{}", problem.detail);
 }

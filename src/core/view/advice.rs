@@ -122,7 +122,6 @@ pub struct AdvisedChange {
 
 /// A request to change the CPU and memory of a job's tasks. It sets their reservations and limits.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
 pub struct ResizeRequest {
     /// The version that you expect the job to have. The request is refused if the job's current
     /// version is another one.
@@ -139,7 +138,6 @@ pub struct ResizeRequest {
 /// The new CPU and memory of one task, in a request to resize a job. A value that is absent is not
 /// changed.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
 pub struct TaskResize {
     /// The task's name.
     pub task: String,

@@ -14,7 +14,7 @@ use crate::volume::VolumeCopyState;
 /// state, on a schedule. It stores them as snapshots in a restic repository. Each execution is
 /// called a run. Settings that are left out get their defaults.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(default, deny_unknown_fields)]
+#[serde(default)]
 pub struct BackupSettings {
     /// The location of the restic repository that stores the snapshots:
     /// `s3:https://HOST/BUCKET/PATH`, or `NODE:/DIRECTORY` for a directory on a node.

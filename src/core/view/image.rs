@@ -80,7 +80,6 @@ pub struct ImageTargets {
 /// A list of container image layers, used while an image is pushed to a project. The request lists
 /// the layers of the image. The response lists the layers that still have to be uploaded.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
 pub struct BlobList {
     /// The digest of each layer's uncompressed contents (its diff ID): `sha256:` and 64 hexadecimal
     /// digits.

@@ -1,7 +1,9 @@
 //! The JSON types of the API. Field names are stable.
 //!
-//! Shared by servers and clients, so every type can be serialized and deserialized. Requests refuse
-//! unknown fields; responses may gain new ones, and their states and kinds new values (`open_enum`).
+//! Shared by servers and clients, so every type can be serialized and deserialized. Responses may
+//! gain new fields, and their states and kinds new values (`open_enum`). Servers refuse unknown
+//! fields of requests (`strict`). Only a type that is in no response has `deny_unknown_fields`,
+//! which puts that into its schema.
 //! Start at `job` and `allocation`.
 
 use orch_jobfile as jobfile;
@@ -64,6 +66,7 @@ pub mod server;
 pub mod snapshot;
 pub mod source;
 pub mod standing_order;
+pub mod strict;
 pub mod time;
 pub mod topic;
 pub mod usage;

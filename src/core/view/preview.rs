@@ -12,7 +12,6 @@ use crate::source::SourceRowState;
 /// from. Each preview's project copies its settings from another project, called the template
 /// project. Configuring previews requires the permission `write:project`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
 pub struct PreviewSettings {
     /// The pattern for the names of the branches that get a preview. `*` matches any text.
     pub branches: String,

@@ -414,7 +414,7 @@ pub struct Hours {
 
 /// The hourly prices of CPU, memory and GPUs. Usage reports calculate costs from these prices.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
-#[serde(default, deny_unknown_fields)]
+#[serde(default)]
 pub struct Prices {
     /// The price of a core per hour.
     pub cpu: f64,

@@ -40,7 +40,6 @@ pub struct RoleRequest {
 /// A role binding, in a response. A binding grants the permissions of a role to one holder, in one
 /// project or in the whole cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
 pub struct BindingRow {
     /// Who gets the role: `user:ISSUER/NAME`, `group:ISSUER/NAME`, `source:NAME`, `token:NAME` or
     /// `job:NAME`. ISSUER is the name of an external identity provider. A source is a Git
@@ -56,7 +55,7 @@ pub struct BindingRow {
 /// provider that the cluster trusts. Set `url` for OpenID Connect, or `client_ca` for client
 /// certificates.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(default, deny_unknown_fields)]
+#[serde(default)]
 pub struct IssuerSettings {
     /// The URL of the OpenID Connect provider, as in the claim `iss` of its tokens.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -13,7 +13,6 @@ use crate::open_enum::open_enum;
 /// files orch applies to a project (GitOps). Applying a commit is called a sync. An omitted setting
 /// gets its default.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
 pub struct PutSource {
     /// The URL of the repository: HTTPS, HTTP or SSH, without a password.
     pub git: String,

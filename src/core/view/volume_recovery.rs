@@ -35,6 +35,7 @@ pub struct RecoverVolumes {
     /// the response to a dry run. The request is then refused if it would start any recovery that
     /// is not in this list.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "crate::strict::copied_from_response")]
     pub shown: Option<Vec<RecoveredVolume>>,
     /// Whether to limit the recovery to the volumes in this request's field `shown`. The caller
     /// copies those volumes from the response to a dry run. Other missing volumes are ignored. Use

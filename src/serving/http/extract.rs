@@ -21,6 +21,7 @@ use crate::limits::{
 use crate::model::expression::quote_too_long;
 use crate::model::problem::nearest;
 use crate::view::problem::FieldProblem;
+use crate::view::strict::Strict;
 
 /// Query parameters. Unknown and repeated ones are refused.
 #[derive(Debug)]
@@ -311,7 +312,7 @@ pub async fn read_json<T: DeserializeOwned + Send + 'static>(
 
 fn parse_json<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
     let mut reader = serde_json::Deserializer::from_slice(body);
-    let value = serde_path_to_error::deserialize(&mut reader).map_err(|error| {
+    let Strict(value) = serde_path_to_error::deserialize(&mut reader).map_err(|error| {
         let field = error.path().to_string();
         let field = if field == "." { String::new() } else { field };
         json_problem(field, error.inner())
@@ -346,7 +347,10 @@ fn with_suggestion(message: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::view::advice::ResizeRequest;
+    use crate::view::backup::PutBackup;
     use crate::view::job::ScaleRequest;
+    use crate::view::volume_recovery::RecoverVolumes;
 
     #[test]
     fn an_unknown_field_names_the_nearest_known_and_its_place() {
@@ -354,6 +358,27 @@ mod tests {
         assert_eq!(problem.code, "invalid");
         assert_eq!((problem.problems[0].line, problem.problems[0].field.as_str()), (2, "replica"));
         assert!(problem.detail.contains("did you mean `replicas`?"), "{}", problem.detail);
+    }
+
+    #[test]
+    fn a_type_that_is_also_a_response_refuses_unknown_fields_only_in_a_request() {
+        fn check<T: DeserializeOwned>(body: &str, field: &str, hint: &str) {
+            assert!(serde_json::from_str::<T>(body).is_ok(), "{body}");
+            let problem = parse_json::<T>(body.as_bytes()).err().unwrap();
+            assert_eq!((problem.problems[0].line, problem.problems[0].field.as_str()), (2, field));
+            assert!(problem.detail.contains(hint), "{}", problem.detail);
+        }
+        let backup = "{\"settings\": {\n\"keep_lats\": 3}}";
+        check::<PutBackup>(backup, "settings.keep_lats", "did you mean `keep_last`?");
+        let resize = "{\"if_version\": 1, \"tasks\": [{\"task\": \"app\",\n\"gpus\": 1}]}";
+        check::<ResizeRequest>(resize, "tasks[0].gpus", "unknown field `gpus`");
+    }
+
+    #[test]
+    fn a_plan_that_is_sent_back_may_have_the_fields_of_a_newer_server() {
+        let body = br#"{"shown": [{"name": "data", "project": "shop", "from": "n1", "number": 0,
+            "status": "planned", "message": "", "later": true}]}"#;
+        assert_eq!(parse_json::<RecoverVolumes>(body).unwrap().shown.unwrap()[0].name, "data");
     }
 
     #[test]

@@ -4,10 +4,11 @@ use crate::control::Problem;
 use crate::model::variable::{Layer, VariablePath};
 use crate::state::State;
 use crate::view::project::Prices;
+use crate::view::strict::Strict;
 
 /// Reads the value of `orch/prices`.
 pub fn read_prices(value: &[u8]) -> Result<Prices, Problem> {
-    let prices: Prices = serde_json::from_slice(value).map_err(|error| {
+    let Strict(prices) = serde_json::from_slice::<Strict<Prices>>(value).map_err(|error| {
         Problem::invalid(format!(
             "variable orch/prices: {error}; use for example {{\"cpu\": 0.03, \"memory\": 0.004, \
              \"currency\": \"EUR\"}}"
