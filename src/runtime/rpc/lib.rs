@@ -79,16 +79,6 @@ pub fn unpack<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, Malform
     orch_msgpack::decode(bytes).map_err(|error| Malformed(error.to_string()))
 }
 
-/// The line of standard error that precedes a command whose new container can't join its cluster
-/// networks. With `tty`, the client's terminal is in raw mode.
-pub fn outside_networks_warning(remedy: &str, tty: bool) -> String {
-    let end = if tty { "\r\n" } else { "\n" };
-    format!(
-        "warning: this container is not on its job's cluster networks, so their names may lead to \
-         other jobs; remove --new, or {remedy}{end}"
-    )
-}
-
 /// Packs a job's exposed ports for `exposed` and `restricted` of [`v1::Service`].
 pub fn pack_exposed(all: &BTreeMap<PortName, ExposeSpec>) -> [bytes::Bytes; 2] {
     [false, true].map(|is_restricted| {
