@@ -1,7 +1,5 @@
 //! Jobs that need others: they start after them, stop before them, and never in a circle.
 
-use std::time::Instant;
-
 use serde_json::Value;
 
 use crate::support::{Cluster, LONG, wait_steadily, wait_until};
@@ -143,17 +141,13 @@ fn the_rollback_of_a_failed_migration_names_the_version_that_it_withdraws() {
 }
 
 #[test]
-fn a_version_that_is_sent_before_its_migration_waits_for_it_or_gets_a_warning() {
+fn a_version_that_is_sent_before_its_migration_gets_a_warning() {
     let cluster = Cluster::single("process");
     let http = cluster.api();
     let sent = std::cell::Cell::new(0);
-    let post = |program: &str, file: &str| {
+    let post = |file: &str| {
         let key = format!("key-{}", sent.replace(sent.get() + 1));
-        let headers = [
-            ("user-agent", program),
-            ("content-type", "application/yaml"),
-            ("idempotency-key", key.as_str()),
-        ];
+        let headers = [("content-type", "application/yaml"), ("idempotency-key", key.as_str())];
         let body = file.as_bytes().to_vec();
         http.send("POST", "/v1/jobs", &headers, body).unwrap().ok().text()
     };
@@ -168,34 +162,16 @@ fn a_version_that_is_sent_before_its_migration_waits_for_it_or_gets_a_warning() 
     let run = |file: &str| cluster.orch(&["run", &cluster.job_file(file)]).ok();
     run(&format!("{}---\n{}", backend("exit 0"), web(1)));
 
-    // Release 0.4.0 orders files by their last job, and sends the next one at once.
-    let began = Instant::now();
-    post("orch/0.4.0", &web(2));
-    let reply = post("orch/0.4.0", &backend("exit 1"));
-    if reply.contains("may have started") {
-        // On a slow machine, the hold of 5 seconds has ended.
-        assert!(began.elapsed().as_secs() >= 4, "{reply}");
-    } else {
-        // Only a version that has not started waits.
-        wait_until("web to wait for the failed migration", LONG, || {
-            let text = cluster.orch(&["status", "web"]).ok().stdout;
-            if text.contains("migrate has failed") { Ok(()) } else { Err(text) }
-        });
-    }
-    run(&backend("true"));
-    run(&web(2));
-
-    // The jobs of other clients are not held.
-    post("script", &web(3));
-    let reply = post("script", &backend("exit 0"));
-    assert!(reply.contains("version 3 of web was submitted just before"), "{reply}");
+    post(&web(2));
+    let reply = post(&backend("true"));
+    assert!(reply.contains("version 2 of web was submitted just before"), "{reply}");
 
     let site = |tag: u32| {
         format!("job: site\nimage: app:{tag}\nreplicas: 0\ndepends_on: {{ schema: completed }}\n")
     };
     let both = |tag: u32| format!("job: schema\nimage: app:{tag}\n---\n{}", site(tag));
-    post("script", &both(1));
-    assert!(!post("script", &both(2)).contains("still has"));
-    let reply = post("script", &site(3));
+    post(&both(1));
+    assert!(!post(&both(2)).contains("still has"));
+    let reply = post(&site(3));
     assert!(reply.contains("its image changes, but schema still has app:2"), "{reply}");
 }

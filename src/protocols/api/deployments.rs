@@ -196,7 +196,7 @@ pub(super) async fn abort_deployment(
         let to = active.and_then(|known| state.job(&known.job)?.version(known.from?));
         to.map_or(Ok(()), |to| check_rollback(&caller, &state, &to.spec))?;
     }
-    let reason = context.consensus.views().borrow().state.stored_reason(Reason::Aborted);
+    let reason = Reason::Aborted;
     let command = Command::FailDeployment { deployment, reason, revert: ask.revert };
     Ok(write(&context, &caller, key, deployment, command).await?)
 }

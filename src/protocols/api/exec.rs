@@ -15,14 +15,12 @@ use super::socket::{self, Upgrade};
 use super::view::allocation::ExecExit;
 use super::view::query::{Exec, ExecReplica};
 use crate::control::admission::check_command;
-use crate::control::agents::require_capability;
 use crate::control::{Caller, Context, Problem, blocking};
 use crate::http::extract::{PathParam, check_known, names, pairs};
 use crate::http::reply::ProblemResponse;
 use crate::http::routes::{Route, route};
 use crate::limits::COMMAND_WORDS_MAX;
 use crate::model::allocation::Allocation;
-use crate::model::capability::Capability;
 use crate::model::job::TaskRuntime;
 use crate::model::name::{AllocId, TaskName};
 use crate::rpc::v1::session_request::Kind;
@@ -107,15 +105,10 @@ pub(super) async fn check_options(
     let variables: BTreeMap<String, String> =
         variables.map(|(name, value)| (name.into(), value.into())).collect();
     caller.audit.describe(json!({ "env": variables.keys().collect::<Vec<_>>() }));
-    let node = state.node(&alloc.node).ok_or_else(|| Problem::not_found("node", &alloc.node))?;
-    require_capability(node, Capability::CustomExec, "--new, --env, --user and --workdir")?;
     let job = state.spec_of(alloc).ok_or_else(|| Problem::not_found("job", &alloc.job))?.clone();
     let mut changed = (*job).clone();
     let spec = changed.tasks.iter_mut().find(|spec| spec.name.as_str() == task);
     let spec = spec.ok_or_else(|| Problem::not_found("task", task))?;
-    if !spec.options.secrets.inserts.is_empty() {
-        require_capability(node, Capability::InsertsSecrets, "secrets in templates")?;
-    }
     let is_process = spec.runtime == TaskRuntime::Process;
     if let Some(path) = query.workdir.as_ref().filter(|path| !is_process && !path.starts_with('/'))
     {
@@ -171,7 +164,7 @@ pub(super) async fn exec(
     let request =
         SessionRequest { node: alloc.node.to_string(), alloc: id.0, task, kind, fence: None };
     let session = crate::server::AgentCall::open(&context, request).await?;
-    Ok(socket::serve(&context, upgrade, session, slot, None))
+    Ok(socket::serve(&context, upgrade, session, slot))
 }
 
 /// The name of the requested task [default: the first one].

@@ -152,11 +152,7 @@ pub(super) async fn write_files(
 }
 
 /// Sends a body to the agent, and waits for the outcome.
-pub(super) async fn upload(
-    context: &Context,
-    mut session: AgentCall,
-    body: Body,
-) -> Result<(), Problem> {
+async fn upload(context: &Context, mut session: AgentCall, body: Body) -> Result<(), Problem> {
     let mut body = body.into_data_stream();
     let to = session.input();
     let outcome = tokio::select! {

@@ -67,7 +67,7 @@ pub(super) async fn forward(
     };
     let mut call = AgentCall::open(&context, request).await?;
     match call.next_frame().await? {
-        Frame::Opened(_) => Ok(socket::serve(&context, upgrade, call, slot, None)),
+        Frame::Opened(_) => Ok(socket::serve(&context, upgrade, call, slot)),
         _ => Err(super::files::unexpected(Some("opened")).into()),
     }
 }

@@ -14,7 +14,6 @@ use super::view::job::FieldChange;
 use crate::control::admission::workflow_image_warnings;
 use crate::control::{Context, Problem};
 use crate::limits::{IMAGE_QUERY_NODES_MAX, IMAGE_QUERY_TIMEOUT_MS};
-use crate::model::capability::Capability;
 use crate::model::deployment::DeploymentStatus;
 use crate::model::image::{
     ImageLookup, ImageQuery, ImageRef, ImageUpdate, ResolveOptions, names_registry, normalized,
@@ -28,7 +27,6 @@ use crate::model::pushed_image::PushedImage;
 use crate::query::image::of_config;
 use crate::query::pushed_image::{first_use_warnings, reverted_push};
 use crate::server::look_up_image;
-use crate::state::format::Rule;
 use crate::state::images::ImagePin;
 use crate::state::{Job, State};
 
@@ -115,7 +113,7 @@ impl ImageChanges {
         if let ImageLookup::Local(mut image) = lookup
             && image.reference.is_valid()
         {
-            // Pins don't have it, and servers of format 4 would drop it.
+            // Pins don't have it.
             image.content = None;
             self.update.found.push((name.to_owned(), query.node.clone(), image.bounded()));
         }
@@ -239,14 +237,7 @@ pub(super) async fn changes(
     pushed: &BTreeMap<String, PushedImage>,
     is_dry_run: bool,
 ) -> Result<Vec<ImageChanges>, Problem> {
-    if !pushed.is_empty() && !state.has(Rule::PushedImages) {
-        return Err(Problem::conflict("pushed: needs all servers to be upgraded; leave it out"));
-    }
     let mut all = vec![ImageChanges::default(); jobs.len()];
-    if !state.has(Rule::PinnedImages) {
-        let refusal = "--pull needs all servers to be upgraded; until then, use orch restart";
-        return if pull { Err(Problem::invalid(refusal)) } else { Ok(all) };
-    }
     let mut queries = Vec::new();
     for (index, (spec, found)) in jobs.iter().zip(&mut all).enumerate() {
         if pull && spec.workflow.is_some() {
@@ -302,18 +293,9 @@ fn queries_for(
     let id = spec.id();
     let mut nodes = BTreeMap::new();
     for alloc in state.live_of(&id).chain(state.newest_of(&id).take(1)) {
-        let Some(node) = state.node(&alloc.node).filter(|node| node.state == NodeState::Ready)
-        else {
-            continue;
-        };
-        if node.can(Capability::InspectsImages) && nodes.len() < IMAGE_QUERY_NODES_MAX {
+        let is_ready = state.node(&alloc.node).is_some_and(|node| node.state == NodeState::Ready);
+        if is_ready && nodes.len() < IMAGE_QUERY_NODES_MAX {
             nodes.entry(&alloc.node).or_insert(alloc);
-        } else if !node.can(Capability::InspectsImages) && found.warnings.is_empty() {
-            found.warnings.push(format!(
-                "job {id}: the agent of {} is too old to check whether an image has changed; if it \
-                 has: orch restart {id}",
-                node.name
-            ));
         }
     }
     let has_failed = state

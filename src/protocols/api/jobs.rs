@@ -15,7 +15,6 @@ use super::view::query::{
 use super::{page, withdrawals};
 use crate::control::{Caller, Context, Problem, blocking, project};
 use crate::http::extract::{IdempotencyKey, JsonBody, ListScope, Params, PathParam};
-use crate::http::older_program::OlderProgram;
 use crate::http::reply::{Indexed, ProblemResponse};
 use crate::http::routes::{Route, route};
 use crate::model::job::{JobKind, JobSpec};
@@ -91,7 +90,6 @@ pub(super) async fn read_job(
     Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<JobName>,
     Params(query): Params<ProjectRead>,
-    headers: HeaderMap,
 ) -> Result<Indexed<JobStatus>, ProblemResponse> {
     let redactor = passwords::redactor_for(&caller);
     let id = JobId { project: project(query.project.as_deref())?, name };
@@ -103,10 +101,6 @@ pub(super) async fn read_job(
         let known = view.state.job(&id).ok_or_else(|| Problem::not_found("job", &id))?;
         let mut status = job::status(&view.state, now, &id, known, &redactor);
         status.spec = passwords::file_for(&caller, &view.state, known.spec());
-        // An older `orch scale` would wait forever for replicas that have exited.
-        if OlderProgram::of(&headers).is_some() {
-            status.row.healthy += status.row.exited;
-        }
         if !status.exposed.is_empty() {
             let reach = ProxyReach::new(&proxies, &view.state, cluster_time);
             add_port_problems(&mut status.exposed, known.spec(), &reach);

@@ -8,14 +8,12 @@ use axum::extract::State;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use crate::control::agents::require_capability;
 use crate::control::{Context, Problem, blocking};
 use crate::files;
 use crate::http::extract::{ListScope, Params, PathParam};
 use crate::http::reply::{Indexed, ProblemResponse};
 use crate::http::routes::{Route, route};
 use crate::limits::{NETWORK_CHECK_MS, NETWORK_NODES_MAX};
-use crate::model::capability::Capability;
 use crate::model::cluster_network::topology::PathResult;
 use crate::model::cluster_network::{
     AddressBlock, COLLISION_ATTRIBUTE, NetworkId, UNREACHABLE_ATTRIBUTE,
@@ -53,8 +51,8 @@ fn network_row(state: &crate::state::State, id: &NetworkId, layout: &NetworkLayo
         let job = state.job(&member.job);
         if job.is_some_and(|job| state.networks().lacks_service(job.spec(), member.index)) {
             warnings.insert(format!(
-                "{} lacks a service address; upgrade all servers and agents, run the agents \
-                 as root, or use a larger --network-range",
+                "{} lacks a service address; run the agents as root, or use a larger \
+                 --network-range",
                 member.job.name
             ));
         }
@@ -77,7 +75,7 @@ fn network_row(state: &crate::state::State, id: &NetworkId, layout: &NetworkLayo
     for peer in contents.peers.values().filter(|peer| !peer.probe && !contents.services.is_empty())
     {
         warnings.insert(format!(
-            "members on {} get no service addresses; upgrade its agent, and run it as root",
+            "members on {} get no service addresses; run its agent as root",
             peer.node
         ));
     }
@@ -180,9 +178,9 @@ pub(super) async fn check_paths(
     PathParam(name): PathParam<NodeName>,
     Params(query): Params<Read>,
 ) -> Result<Json<Page<PathRow>>, ProblemResponse> {
-    let node = context.view(query.consistency).await?.state.node(&name).cloned();
-    let node = node.ok_or_else(|| Problem::not_found("node", &name))?;
-    require_capability(&node, Capability::ChecksNetworks, "orch network check")?;
+    if context.view(query.consistency).await?.state.node(&name).is_none() {
+        return Err(Problem::not_found("node", &name).into());
+    }
     let kind = Kind::NetworkCheck(NetworkCheckRequest {});
     let mut call = AgentCall::on_node(&context, &name, kind).await?;
     // The agent begins no test after the first half.

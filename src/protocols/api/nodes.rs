@@ -117,7 +117,6 @@ pub(super) async fn drain_node(
     let deadline = ask.deadline.as_deref().map(str::parse::<Millis>).transpose();
     let deadline = deadline.map_err(|error| Problem::invalid(format!("deadline: {error}")))?;
     let command = if ask.move_volumes {
-        super::volumes::moves::check_drain(&context, &node).await?;
         MoveChange::Drain { node: node.clone(), deadline }.into()
     } else {
         Command::DrainNode { node: node.clone(), deadline }

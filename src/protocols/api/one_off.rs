@@ -23,7 +23,6 @@ use crate::http::reply::ProblemResponse;
 use crate::http::routes::{Route, route};
 use crate::model::access::{self, Permission, Verb};
 use crate::model::allocation::{AllocStatus, Allocation, Grant};
-use crate::model::capability::Capability;
 use crate::model::job::{JobKind, TaskRuntime, TaskSpec};
 use crate::model::name::{AllocId, JobId, JobName};
 use crate::model::node::NodeState;
@@ -35,7 +34,6 @@ use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{OneOffRequest, SecretValue, SessionRequest};
 use crate::server::AgentCall;
-use crate::state::format::Rule;
 use crate::state::networks::{NetworkChange, NetworkEdit};
 use crate::state::volumes::VolumeWait;
 use crate::state::{Job, State as ClusterState};
@@ -99,12 +97,8 @@ pub(super) async fn exec_new(
         secrets.push(SecretValue { name: name.to_string(), value: value.to_vec().into() });
     }
     let lease = AllocId::of_command(context.clock.random());
-    let mut warning = None;
     if assignment.spec.is_on_cluster_networks(spec) {
-        match missing_upgrade(&state, &alloc) {
-            Some(remedy) => warning = Some(rpc::outside_networks_warning(&remedy, query.tty)),
-            None => assignment.grant.address = Some(lease_address(&context, &alloc, lease).await?),
-        }
+        assignment.grant.address = Some(lease_address(&context, &alloc, lease).await?);
     }
     let assignment = rpc::pack(&assignment).map_err(|error| Problem::internal(error.0))?.into();
     let command = Some(request_of(query));
@@ -115,16 +109,7 @@ pub(super) async fn exec_new(
     for secret in secrets {
         session.input().send(Frame::Secret(secret)).await;
     }
-    Ok(socket::serve(&context, upgrade, session, slot, warning))
-}
-
-/// What has to be upgraded before a command can join the cluster networks of an allocation.
-fn missing_upgrade(state: &ClusterState, alloc: &Allocation) -> Option<String> {
-    if !state.has(Rule::CommandAddresses) {
-        return Some("finish the cluster's upgrade: orch help upgrade".to_owned());
-    }
-    let is_old = !state.node(&alloc.node)?.can(Capability::CommandAddresses);
-    is_old.then(|| format!("upgrade the agent of {}", alloc.node))
+    Ok(socket::serve(&context, upgrade, session, slot))
 }
 
 /// Puts the command `id` on the cluster networks of an allocation's job. The leader ends the lease

@@ -11,7 +11,6 @@ use std::sync::Arc;
 
 use axum::Extension;
 use axum::extract::State;
-use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Response};
 
 use super::images::{self, ImageChanges};
@@ -28,7 +27,6 @@ use crate::control::admission::{
 use crate::control::{Caller, Context, Problem, blocking, project, work_queues};
 use crate::env::work::Cancellation;
 use crate::http::extract::Params;
-use crate::http::older_program::OlderProgram;
 use crate::http::reply::{Indexed, ProblemResponse};
 use crate::http::routes::{Route, route};
 use crate::jobfile::passwords::Passwords;
@@ -43,7 +41,6 @@ use crate::model::policy::ScanVerdict;
 use crate::model::secret::SecretId;
 use crate::model::time::{Millis, Timestamp};
 use crate::planner::{GROUP_PLACEMENT_DELAY, PlanInputs, PlanScope, plan};
-use crate::query::image_differences::can_push;
 use crate::query::job::{unplaced, warnings};
 use crate::query::passwords::{self, PlanPasswords};
 use crate::query::volumes::{submission as volume_warnings, unused_data};
@@ -69,13 +66,11 @@ pub(super) async fn plan_jobs(
     State(context): State<Context>,
     Extension(caller): Extension<Caller>,
     Params(query): Params<PlanQuery>,
-    headers: HeaderMap,
     file: JobFileBody,
 ) -> Result<Response, ProblemResponse> {
     let of_file =
         JobSubmission::of_file(&context, file, project(query.project.as_deref())?).await?;
-    let older_program = OlderProgram::of(&headers);
-    let submission = JobSubmission { pull: query.pull, older_program, ..of_file };
+    let submission = JobSubmission { pull: query.pull, ..of_file };
     let Indexed(index, plan) =
         plan_submission(&context, &caller, submission, query.consistency, query.show_passwords)
             .await?;
@@ -113,9 +108,6 @@ pub(super) async fn plan_submission(
         ignored.extend(passwords::keep_stored(caller, &view.state, spec)?);
     }
     crate::control::admission::fill_hidden(caller, &view.state, &mut submission.jobs)?;
-    submission.keep_unknown_guards(&view.state);
-    // Older programs stop the services of a changed network once this plan has succeeded.
-    submission.check_unpushed_builds(&view.state)?;
     keep_directory_volumes(&view.state, &mut submission.jobs);
     check_directories(&view.state, &submission.jobs)?;
     let submission = Arc::new(submission);
@@ -166,7 +158,7 @@ pub(super) async fn plan_submission(
     {
         plan.warnings.extend(warnings);
     }
-    node_images::add_to(context, tasks, can_push(&view.state), &mut jobs).await;
+    node_images::add_to(context, tasks, &mut jobs).await;
     Ok(Indexed(view.applied_index, ReleasePlan { jobs, removals }))
 }
 
@@ -321,7 +313,9 @@ impl DryRun {
         before: Option<&Arc<Job>>,
     ) -> Result<JobPlan, Problem> {
         let of_file = self.file_warnings(spec, file);
-        let spec = Arc::new(self.state.stored_job(spec.clone()));
+        let mut spec = spec.clone();
+        self.state.translate_disk(&mut spec);
+        let spec = Arc::new(spec);
         let said = [of_file, self.job_warnings(&spec), self.allow_scans(&spec)?].concat();
         let command = Command::SubmitJob { spec: spec.clone(), if_version: None };
         self.plan_command(command, spec, before, said)

@@ -13,7 +13,6 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 
-pub(crate) use self::compose::keep_guards;
 pub(crate) use self::undo::ROUTES as UNDO_ROUTES;
 use super::page;
 use super::plan::plan_submission;

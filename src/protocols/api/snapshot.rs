@@ -1,6 +1,6 @@
 //! `/v1/snapshot`: saves and restores the whole state.
 
-mod older_callers;
+mod kept_topics;
 pub(crate) mod pause;
 
 use std::io;
@@ -26,12 +26,10 @@ use crate::consensus::View;
 use crate::control::{Caller, Context, Problem, blocking, only_project};
 use crate::fault::{self, Point};
 use crate::http::extract::{NoIdempotencyKey, Params, media_type, unsupported_media_type};
-use crate::http::older_program::OlderProgram;
 use crate::http::reply::{INDEX_HEADER, ProblemResponse};
 use crate::http::routes::{Route, route};
 use crate::jute::txn::epoch_start;
 use crate::limits::{API_BODY_BYTES_MAX, RESTORE_BYTES_MAX, RESTORE_CHUNK_BYTES};
-use crate::state::format::Rule;
 use crate::state::projects::ProjectChange;
 use crate::state::secrets::SecretChange;
 use crate::state::{self, Command, RestoreOptions};
@@ -53,12 +51,10 @@ pub(super) async fn save_snapshot(
     State(context): State<Context>,
     Extension(caller): Extension<Caller>,
     Params(query): Params<SaveSnapshot>,
-    headers: HeaderMap,
 ) -> Result<Response, ProblemResponse> {
     let view = context.view(query.consistency).await?;
-    older_callers::check_save(OlderProgram::of(&headers), &view.state)?;
     let project = only_project(query.project.as_deref())?;
-    let is_backup = project.is_none() && view.state.has(Rule::SnapshotRecords);
+    let is_backup = project.is_none();
     let state = match project {
         Some(name) => {
             view.state.of_project(&name).ok_or_else(|| Problem::not_found("project", name))?
@@ -105,7 +101,7 @@ pub(super) async fn restore_snapshot(
 ) -> Result<Json<RestoreReply>, ProblemResponse> {
     let options = options_of(&query)?;
     check_upload(&context, &caller, &headers)?;
-    if let Err(problem) = prepare(&context, &headers, &options).await {
+    if let Err(problem) = add_keys(&context, &headers).await {
         // A client that is still sending would only see that its connection broke.
         let _ = to_bytes(body, API_BODY_BYTES_MAX).await;
         return Err(problem.into());
@@ -113,7 +109,6 @@ pub(super) async fn restore_snapshot(
     let mut upload = SnapshotUpload {
         context,
         caller,
-        program: OlderProgram::of(&headers),
         buffer: Vec::new(),
         sent: 0,
         sum: Xxh3::new(),
@@ -162,7 +157,6 @@ pub(super) async fn plan_restore(
         let saved =
             orch_backup::read(&*file).map_err(|error| Problem::invalid(error.to_string()))?;
         drop(file);
-        check_topics_stay(&before, &saved, &options)?;
         Ok(crate::query::restore::plan(&before, &saved, &options, now)?)
     });
     Ok(Json(plan.await??))
@@ -180,34 +174,6 @@ fn options_of(query: &RestoreSnapshot) -> Result<RestoreOptions, Problem> {
         replace_topics: query.replace_topics,
         rehearsal: query.rehearsal,
     })
-}
-
-/// Below format 4, every restore replaces topics.
-fn check_topics_stay(
-    now: &state::State,
-    saved: &state::State,
-    options: &RestoreOptions,
-) -> Result<(), Problem> {
-    let only = options.project.as_ref().or(saved.only_project());
-    let has_topics = now.topics().all().any(|one| only.is_none_or(|only| one.id.project == *only));
-    if now.has(Rule::RestoresKeepTopics) || options.replace_topics || !has_topics {
-        return Ok(());
-    }
-    let detail = "topics would lose their messages since the snapshot, as not all servers run this \
-                  release yet; upgrade every server, or add --replace-topics";
-    Err(Problem::new(StatusCode::CONFLICT, "conflict", detail))
-}
-
-/// What precedes the upload.
-async fn prepare(
-    context: &Context,
-    headers: &HeaderMap,
-    options: &RestoreOptions,
-) -> Result<(), Problem> {
-    if options.rehearsal {
-        context.newest().await?.state.check_rehearsal_format()?;
-    }
-    add_keys(context, headers).await
 }
 
 /// Gives all servers the keys that a snapshot of another cluster needs.
@@ -230,7 +196,6 @@ async fn add_keys(context: &Context, headers: &HeaderMap) -> Result<(), Problem>
 struct SnapshotUpload {
     context: Context,
     caller: Caller,
-    program: Option<OlderProgram>,
     /// Received and not yet proposed; the last bytes may be the trailer.
     buffer: Vec<u8>,
     sent: u64,
@@ -323,41 +288,21 @@ impl SnapshotUpload {
         let before = self.context.newest().await?.state;
         let is_whole = options.project.is_none() && !options.keep_zk;
         let sessions = before.zk().session_count() as u64;
-        let staged = if before.has(Rule::RestoresKeepTopics) { None } else { Some(before.clone()) };
-        let saved = blocking(&self.context, move || staged?.staged()).await?;
-        if let Some(saved) = &saved {
-            check_topics_stay(&before, saved, &options)?;
-        }
-        if is_whole
-            && sessions > 0
-            && !before.has(Rule::ZkRestores)
-            && saved.is_none_or(|saved| saved.only_project().is_none())
-        {
-            let detail = format!(
-                "{sessions} ZooKeeper sessions would see the tree go back, since not all servers run \
-                 this release yet; upgrade every server, or stop ZooKeeper's clients first"
-            );
-            return Err(Problem::new(StatusCode::CONFLICT, "conflict", detail));
-        }
-        let keeps_topics = before.has(Rule::RestoresKeepTopics) && !options.replace_topics;
-        let warnings = if keeps_topics && !before.topics().is_empty() {
-            let program = self.program;
+        let warnings = if !options.replace_topics && !before.topics().is_empty() {
             let now = before.clone();
             let options = options.clone();
             let check = move || match now.staged() {
-                Some(saved) => older_callers::check_kept_topics(program, &now, &saved, &options),
+                Some(saved) => Vec::from_iter(kept_topics::warning(&now, &saved, &options)),
                 // The command below refuses a snapshot that can't be read, and says why.
-                None => Ok(Vec::new()),
+                None => Vec::new(),
             };
-            blocking(&self.context, check).await??
+            blocking(&self.context, check).await?
         } else {
             Vec::new()
         };
         let keep_zk = options.keep_zk;
         let command = match options.project {
-            _ if options.rehearsal
-                || (options.replace_topics && before.has(Rule::RestoresKeepTopics)) =>
-            {
+            _ if options.rehearsal || options.replace_topics => {
                 Command::Restore { length, checksum, options }
             }
             Some(project) => Command::ChangeProject {

@@ -46,14 +46,12 @@ pub(super) fn bounded(upgrade: WebSocketUpgrade) -> WebSocketUpgrade {
     upgrade.max_write_buffer_size(SOCKET_WAITING_BYTES_MAX).protocols([PROTOCOL])
 }
 
-/// Relays the session over the connection until either ends. `warning` precedes its standard error,
-/// where clients of all releases show it.
+/// Relays the session over the connection until either ends.
 pub(super) fn serve(
     context: &Context,
     upgrade: WebSocketUpgrade,
     session: AgentCall,
     slot: StreamSlot,
-    warning: Option<String>,
 ) -> Response {
     let stop = context.stop.clone();
     bounded(upgrade).max_message_size(EXEC_MESSAGE_BYTES_MAX).on_upgrade(move |socket| async move {
@@ -62,28 +60,15 @@ pub(super) fn serve(
             tokio::time::sleep(SHUTDOWN_SEND_TIMEOUT).await;
         };
         tokio::select! {
-            () = relay(socket, session, slot, warning, &stop) => {}
+            () = relay(socket, session, slot, &stop) => {}
             () = too_slow => {}
         }
     })
 }
 
 /// Relays bytes in both directions until the command ends or the client disconnects.
-async fn relay(
-    socket: WebSocket,
-    session: AgentCall,
-    _slot: StreamSlot,
-    warning: Option<String>,
-    stop: &CancellationToken,
-) {
+async fn relay(socket: WebSocket, session: AgentCall, _slot: StreamSlot, stop: &CancellationToken) {
     let (mut sink, stream) = socket.split();
-    if let Some(warning) = warning {
-        let mut message = vec![exec_channel::STDERR];
-        message.extend_from_slice(warning.as_bytes());
-        if sink.send(Message::Binary(message.into())).await.is_err() {
-            return;
-        }
-    }
     let mut input = std::pin::pin!(relay_input(stream, session.input()));
     tokio::select! {
         () = relay_output(sink, session, stop) => {

@@ -2,7 +2,6 @@
 //! job files.
 
 pub(super) mod migrations;
-mod older_callers;
 mod propose;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,11 +9,9 @@ use std::sync::Arc;
 
 use axum::body::Bytes;
 use axum::extract::{FromRequest, Request, State};
-use axum::http::HeaderMap;
 use axum::{Extension, Json};
 
 use self::propose::JobProposal;
-pub(crate) use self::propose::ReleaseObstacle;
 use super::images;
 use super::plan::rename_warnings;
 use super::value_changes::may_read;
@@ -23,7 +20,6 @@ use super::view::query::{ConsistencyChoice, Submit, WriteHeaders};
 use crate::control::admission::{MissingSecret, admit, keep_directory_volumes};
 use crate::control::{Caller, Context, Problem, project};
 use crate::http::extract::{IdempotencyKey, Params, WholeBody, media_type, unsupported_media_type};
-use crate::http::older_program::OlderProgram;
 use crate::http::reply::ProblemResponse;
 use crate::http::routes::{Route, route};
 use crate::jobfile::{self, Format};
@@ -41,7 +37,6 @@ use crate::server::ProxyReach;
 use crate::server::alerts::read_rule_file;
 use crate::state::State as ClusterState;
 use crate::state::dependencies::cycle_message;
-use crate::state::format::FORMAT;
 
 pub(crate) const ROUTES: &[Route] = &[route!(submit_jobs, Write, Job, Body)];
 
@@ -157,8 +152,6 @@ pub(crate) struct JobSubmission {
     /// The exact images of pushed names, by their normalized form.
     pub(crate) pushed: BTreeMap<String, PushedImage>,
     pub(crate) if_version: Option<u64>,
-    /// The sender, if it is the command line of an older release.
-    pub(crate) older_program: Option<OlderProgram>,
     /// The size of the request.
     pub(crate) bytes: usize,
 }
@@ -207,21 +200,14 @@ impl JobSubmission {
 )]
 pub(super) async fn submit_jobs(
     State(context): State<Context>,
-    Extension(mut caller): Extension<Caller>,
+    Extension(caller): Extension<Caller>,
     Params(query): Params<Submit>,
     IdempotencyKey(key): IdempotencyKey,
-    headers: HeaderMap,
     file: JobFileBody,
 ) -> Result<Json<SubmitReply>, ProblemResponse> {
     let of_file =
         JobSubmission::of_file(&context, file, project(query.project.as_deref())?).await?;
-    let older_program = OlderProgram::of(&headers);
-    let submission =
-        JobSubmission { pull: query.pull, if_version: query.if_version, older_program, ..of_file };
-    if older_program.is_some() {
-        let state = context.consensus.views().borrow().state.clone();
-        caller.may_send_migration = migrations::needs_other_file(&state, &submission.jobs);
-    }
+    let submission = JobSubmission { pull: query.pull, if_version: query.if_version, ..of_file };
     Ok(Json(submit(&context, &caller, key, submission).await?))
 }
 
@@ -258,7 +244,7 @@ pub(super) async fn submit(
     context: &Context,
     caller: &Caller,
     key: Option<String>,
-    mut submission: JobSubmission,
+    submission: JobSubmission,
 ) -> Result<SubmitReply, Problem> {
     let bytes = submission.bytes;
     let mut state = context.consensus.views().borrow().state.clone();
@@ -272,7 +258,6 @@ pub(super) async fn submit(
             || images::depends_on_pushes(&state, job)
     };
     let needs_newest = submission.is_release()
-        || state.format() < FORMAT
         || submission.pull
         || !submission.pushed.is_empty()
         || !caller.may_all()
@@ -280,11 +265,9 @@ pub(super) async fn submit(
     if needs_newest {
         state = context.newest().await?.state;
     }
-    submission.keep_unknown_guards(&state);
     let submission = Arc::new(submission);
     let jobs = &submission.jobs;
     let admitted = admit(context, caller, &state, jobs.clone(), MissingSecret::Refuse).await?;
-    submission.check_unpushed_builds(&state)?;
     submission.check_removals(caller, Verb::Write)?;
     if submission.if_version.is_some() && jobs.len() > 1 {
         return Err(Problem::bad_request(

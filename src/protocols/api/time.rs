@@ -18,7 +18,6 @@ use crate::limits::CLOCK_DIFFERENCE_MS;
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::role::CustomRole;
 use crate::model::time::ahead_or_behind;
-use crate::state::format::Rule;
 use crate::state::{Command, Rejected, RejectedCode, State as ClusterState};
 
 pub(crate) const ROUTES: &[Route] =
@@ -113,9 +112,6 @@ pub(super) fn warnings(
 
 /// The roles that are meant to grant built-in ones, and have none of the permissions of format 3.
 fn outdated_roles(state: &ClusterState) -> Option<String> {
-    if !state.has(Rule::RoleExtension) {
-        return None;
-    }
     let is_outdated = |role: &&Arc<CustomRole>| {
         let permissions = || role.rules.iter().map(|rule| rule.permission);
         permissions()
@@ -192,8 +188,8 @@ fn correction(servers: &[ServerRow]) -> Result<i64, String> {
     let known = servers.iter().filter(|row| row.clock_ahead_ms.is_some()).count();
     if known * 2 <= servers.len() {
         return Err(format!(
-            "only {known} of {} servers have reported their clocks; start the others, or upgrade \
-             them (see `orch server ls -o wide`), then try again",
+            "only {known} of {} servers have reported their clocks; start the others \
+             (see `orch server ls -o wide`), then try again",
             servers.len()
         ));
     }

@@ -11,7 +11,6 @@ use crate::consensus::controller::{Controller, ControllerResult, RunContext, Sco
 use crate::control::{ConsensusReader, Context, Problem};
 use crate::model::marathon::uuid;
 use crate::model::mesos::MesosConfig;
-use crate::state::format::Rule;
 use crate::state::mesos_masters::{MasterZnode, MesosMasterChange};
 use crate::state::{Command, State};
 
@@ -123,7 +122,7 @@ impl Controller for MesosDiscovery {
                         "--mesos-zk-path: the znode is not written"
                     );
                 }
-                if now.leader.is_some() && state.has(Rule::MesosMasters) {
+                if now.leader.is_some() {
                     for change in self.changes(&state, now.ready) {
                         // Other errors come from a change of the leader; the next round repeats it.
                         if let Err(ProposeError::Rejected(error)) =

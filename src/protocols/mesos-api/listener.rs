@@ -33,7 +33,6 @@ use crate::http::listener::{ApiConnectionInfo, IdlePolicy, listen};
 use crate::model::mesos::MesosConfig;
 use crate::model::time::Timestamp;
 use crate::net::Listener;
-use crate::state::format::Rule;
 
 /// The addresses for which a call of libmesos is logged in one minute.
 const LIBMESOS_LINES: usize = 32;
@@ -160,12 +159,6 @@ async fn call(
             Ok(_) => error_response(discovery::no_leader()),
             Err(problem) => error_response(problem),
         };
-    }
-    if !consensus.views().borrow().state.has(Rule::Frameworks) {
-        let format = Rule::Frameworks.format();
-        let detail =
-            format!("Mesos' API needs format {format} of the cluster's data; upgrade all servers");
-        return error_response(Problem::unavailable("no_leader", detail));
     }
     shared.scheduler.handle(&shared, caller, request).await
 }

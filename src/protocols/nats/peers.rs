@@ -26,7 +26,7 @@ use crate::rpc::v1::nats_update::Change;
 /// For connecting, the first batch, and pings.
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_millis(500);
-/// For a server without the endpoint. One of an older release logs each attempt.
+/// For a server without the endpoint.
 const REFUSED_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Implements `orch.v1.Nats`.

@@ -617,7 +617,6 @@ mod tests {
     #[test]
     fn only_the_service_that_would_make_a_commit_fail_is_pruned_at_once() {
         let mut trial = trial();
-        trial.apply(Command::RaiseFormat { format: 5 }).unwrap();
         let spec = SourceSpec { prune: true, ..SourceSpec::default() };
         trial.apply(SourceAction::Put(spec.into()).on(&trial.id)).unwrap();
         for write in &commit(b"info", true).wanted {
@@ -642,7 +641,6 @@ mod tests {
     #[test]
     fn a_refused_job_has_its_file_and_line() {
         let mut trial = trial();
-        trial.apply(Command::RaiseFormat { format: 3 }).unwrap();
         let mut contents = CommitContents::default();
         for (line, text) in [(1, "job: a\nimage: x"), (4, "job: b\nimage: x\nproject: other")] {
             let spec = read(text, Format::Yaml).unwrap().remove(0);

@@ -12,7 +12,6 @@ use crate::model::source::{SourceId, SourceSpec};
 use crate::model::time::Timestamp;
 use crate::state::State;
 use crate::state::authors::AuthorLoss;
-use crate::state::format::Rule;
 use crate::state::roles::{GrantedRole, RoleDefinition};
 
 /// The only permission of the whole cluster that a source uses, for the policies of its project.
@@ -23,16 +22,11 @@ pub(super) fn ceiling(caller: &Caller, project: &ProjectName) -> BTreeSet<RoleRu
     let bound = caller.granted.iter().flat_map(GrantedRole::rules);
     let has = |rule: &RoleRule| {
         (rule.permission.is_in_project() || rule.permission == WRITE_POLICY)
-            // A source pushes no images, and the ceiling is stored in every format.
-            && !rule.permission.needs_fifth_format()
+            // A source pushes no images.
+            && rule.permission.kind != Kind::Images
             && caller.may_on(rule.permission, Some(project), rule.names.as_deref())
     };
     Permission::all().map(RoleRule::from).chain(bound).filter(has).collect()
-}
-
-/// What a source keeps of its caller's token, to notice a revocation.
-pub(super) fn maker(state: &State, caller: &Caller) -> Option<Arc<ApiToken>> {
-    if state.has(Rule::SourceMakers) { caller.author() } else { None }
 }
 
 /// What the maker of a source has lost since, with the remedy.

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use axum::Extension;
 use axum::extract::State;
-use axum::http::HeaderMap;
 
 use super::repository::Repository;
 use super::sync::bounded;
@@ -12,15 +11,13 @@ use super::{check, find, source_id};
 use crate::control::work_queues::{READ_TIMEOUT, timed_out};
 use crate::control::{Caller, Context, Problem, blocking};
 use crate::http::extract::{ListScope, Params, PathParam};
-use crate::http::older_program::OlderProgram;
 use crate::http::reply::{Indexed, ProblemResponse};
 use crate::http::routes::{Route, route};
 use crate::model::name::SourceName;
 use crate::query::source::{row, status};
-use crate::state::format::Rule;
 use crate::view::Page;
 use crate::view::query::ProjectRead;
-use crate::view::source::{SourceDiff, SourceProblem, SourceRow, SourceStatus};
+use crate::view::source::{SourceDiff, SourceRow, SourceStatus};
 
 pub(crate) const ROUTES: &[Route] = &[
     route!(list_sources, Read, Job, List),
@@ -58,10 +55,7 @@ pub(super) async fn read_source(
     State(context): State<Context>,
     PathParam(name): PathParam<SourceName>,
     Params(query): Params<ProjectRead>,
-    headers: HeaderMap,
 ) -> Result<Indexed<SourceStatus>, ProblemResponse> {
-    let reads_only_problems =
-        OlderProgram::of(&headers).is_some_and(|one| !Rule::Releases.applies_at(one.format()));
     let id = source_id(query.project.as_deref(), name)?;
     let view = context.view(query.consistency).await?;
     let now = context.consensus.state_time();
@@ -71,18 +65,6 @@ pub(super) async fn read_source(
         if source.spec.maker.is_none() && view.state.access().signer().is_some() {
             status.put_by_warning =
                 super::identity::maker_loss(&view.state, &id, &source.spec, now);
-        }
-        // Otherwise `put` of release 0.3.0 would report a failure without any reason.
-        if reads_only_problems
-            && status.problems.is_empty()
-            && let Some(why) = &status.row.work_error
-        {
-            let text = format!("the commit is applied, but {why}");
-            status.problems.push(SourceProblem {
-                message: text.clone(),
-                text,
-                ..Default::default()
-            });
         }
         Indexed(view.applied_index, status)
     })

@@ -2,7 +2,7 @@
 
 use orch_git::{AllowedSigners, check_url};
 
-use super::identity::{ceiling, maker};
+use super::identity::ceiling;
 use super::previews;
 use crate::control::{Caller, Problem};
 use crate::limits::{SOURCE_DURATION_MS_MAX, SOURCE_KEYS_BYTES_MAX, SOURCE_TEXT_BYTES_MAX};
@@ -144,7 +144,7 @@ pub(super) fn parse(
         preview_of: None,
         put_by: caller.name().to_owned(),
         ceiling: ceiling(caller, &id.project),
-        maker: maker(state, caller),
+        maker: caller.author(),
         grace: put.grace.map(|text| duration("grace", &text, 0)).transpose()?,
         separate: put.separate,
     })

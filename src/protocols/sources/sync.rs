@@ -25,7 +25,6 @@ use crate::planner::sources::{
     NextSync, WorkDecision, due_pruning, ended_wait, health_step, is_repeated_failure, next_sync,
     wait_for_work,
 };
-use crate::state::format::Rule;
 use crate::state::sources::{ItemWrite, Source, SyncStep, WriteAction};
 use crate::state::{Command, Reply, codec};
 use crate::view::audit::AuditedJob;
@@ -138,8 +137,7 @@ impl SyncLoop {
         let Some(head) = source.unread_refused_head() else { return Ok(()) };
         let first = (Instant::now(), Backoff::new(TICK, 300 * TICK));
         let (due, backoff) = self.delays.entry((source.epoch, head.to_owned())).or_insert(first);
-        let may_read = source.revoked.is_none() && worker.state().has(Rule::CommitEffects);
-        if !may_read || Instant::now() < *due {
+        if source.revoked.is_some() || Instant::now() < *due {
             return Ok(());
         }
         *due = Instant::now() + backoff.next_delay();
@@ -166,7 +164,6 @@ impl SyncLoop {
             if let Some(inputs) = &contents.inputs
                 && source.head.as_deref() == Some(commit)
                 && source.inputs.as_ref() != Some(inputs)
-                && worker.state().has(Rule::CommitEffects)
             {
                 worker.step(source, SyncStep::Read(inputs.clone())).await?;
             }
@@ -182,7 +179,6 @@ impl SyncLoop {
         let now = worker.context.consensus.state_time();
         let writes = if plan.problems.is_empty() { &plan.writes[..] } else { &[] };
         let decision = wait_for_work(&state, &worker.id, source, writes, now);
-        let format = state.format();
         let number = state.number_after(source.last_sync());
         // The release is judged by how it is left, and the fetch may have taken long.
         let health = health_step(&state, &worker.id, now);
@@ -211,8 +207,7 @@ impl SyncLoop {
             cause,
             by: source.request.as_ref().map(|request| request.by.clone()),
             warnings: warnings.map(|text| one_line(text, MESSAGE_BYTES_MAX)).collect(),
-            files: (Rule::SourceOptions.applies_at(format) && plan.problems.is_empty())
-                .then(|| contents.defining_files()),
+            files: plan.problems.is_empty().then(|| contents.defining_files()),
             ..SyncRecord::default()
         };
         let begins = plan.problems.is_empty() && !plan.writes.is_empty();

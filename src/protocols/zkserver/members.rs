@@ -167,11 +167,8 @@ mod tests {
             ("server.1=zk1:2888:3888:participant\nversion=0", [None, Some(true), None]),
             ("", [None, Some(true), None]),
         ];
-        for (format, (list, after_finish)) in
-            [2, 3].into_iter().flat_map(|it| lists.map(|list| (it, list)))
-        {
+        for (list, after_finish) in lists {
             let mut state = State::default();
-            apply(&mut state, Command::RaiseFormat { format });
             step(
                 &mut state,
                 ZkImportStep::Start { source: "there".into(), live: true, again: false },

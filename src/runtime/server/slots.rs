@@ -57,14 +57,12 @@ impl Drop for SharedSlot {
 pub(crate) mod tests {
     use super::*;
     use crate::state::Command;
-    use crate::state::format::FORMAT;
     use crate::state::projects::ProjectChange;
     use crate::tests::apply;
 
     /// A state with these projects, and `default`.
     pub(crate) fn with_projects(names: &[&str]) -> State {
         let mut state = State::default();
-        apply(&mut state, Command::RaiseFormat { format: FORMAT });
         for name in names {
             let change =
                 ProjectChange::Create { edit: Box::default(), inactive: false, by: "a".into() };

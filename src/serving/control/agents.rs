@@ -7,9 +7,7 @@ use futures::future::BoxFuture;
 use http::StatusCode;
 
 use crate::control::Problem;
-use crate::model::capability::Capability;
 use crate::model::name::NodeName;
-use crate::model::node::{Node, NodeSpec};
 use crate::rpc::AgentErrorCode;
 use crate::rpc::v1::SessionRequest;
 use crate::server::{AgentCallError, AgentUsage, ServerHandle, SessionChannels, SessionError};
@@ -47,17 +45,6 @@ impl Agents for ServerHandle {
     fn usage<'a>(&'a self, node: Option<&'a NodeName>) -> BoxFuture<'a, Option<AgentUsage>> {
         ServerHandle::usage(self, node).boxed()
     }
-}
-
-/// Refuses a kind of session for an agent that lacks the capability, since the agent would refuse it
-/// without naming the remedy.
-pub fn require_capability(node: &Node, needed: Capability, what: &str) -> Result<(), Problem> {
-    if !node.can(needed) {
-        let NodeSpec { name, version, .. } = &node.spec;
-        let why = format!("the agent of {name} ({version}) does not support {what}; upgrade it");
-        return Err(Problem::from_agent(AgentErrorCode::Refused, why));
-    }
-    Ok(())
 }
 
 impl From<AgentCallError> for Problem {

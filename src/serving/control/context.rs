@@ -265,15 +265,11 @@ impl Context {
         if !state.sources().is_empty() && request.command.may_cause_drift() {
             request.by = Some(caller.name().to_owned());
         }
-        request.holds_versions = caller.may_send_migration;
         request.only_new = caller.only_new;
         if !request.command.standing_orders().is_empty() {
             request.author = Some(Arc::new(RequestAuthor { token: caller.author(), takes_over }));
         }
-        let span = caller
-            .trace
-            .as_ref()
-            .map(|trace| CommitSpan::start(self, trace, &mut request, state.format()));
+        let span = caller.trace.as_ref().map(|trace| CommitSpan::start(self, trace, &mut request));
         drop(state);
         let committed = self.consensus.writer().propose(request).await;
         if let Some(span) = span {

@@ -5,7 +5,6 @@ use crate::control::Context;
 use crate::model::time::Timestamp;
 use crate::model::trace::SpanContext;
 use crate::server::TraceSpan;
-use crate::state::format::Rule;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -24,16 +23,15 @@ pub struct CommitSpan {
 }
 
 impl CommitSpan {
-    /// Adds the span of a request to a proposal, if a cluster of `format` can store it.
+    /// Adds the span of a request to a proposal.
     pub fn start(
         context: &Context,
         trace: &RequestTrace,
         request: &mut crate::state::Request,
-        format: u32,
     ) -> Self {
         let parent = trace.span;
         trace.has_proposed.store(true, Ordering::Relaxed);
-        request.trace = Rule::Traces.applies_at(format).then_some(parent);
+        request.trace = Some(parent);
         Self { parent, command: request.command.as_str(), start: context.consensus.state_time() }
     }
 

@@ -18,7 +18,6 @@ pub mod compat;
 pub mod credentials;
 pub mod extract;
 pub mod listener;
-pub mod older_program;
 pub mod origin;
 pub mod refusals;
 pub mod reply;

@@ -1,9 +1,6 @@
 //! Describes the images of a job, and warns of what they declare.
 
-use std::collections::BTreeSet;
-
 use crate::model::allocation::TaskPhase;
-use crate::model::capability::Capability;
 use crate::model::dependency::DependencyCondition;
 use crate::model::image::ImageConfig;
 use crate::model::job::{JobKind, JobSpec, TaskSpec, UpdateOrder};
@@ -40,7 +37,6 @@ pub fn pinned(job: &Job, version: u64) -> Vec<PinnedImage> {
 pub fn warnings(state: &State, job: &Job, redactor: &ReportRedactor) -> Vec<String> {
     let mut warnings = start_warnings(state, job, redactor);
     warnings.extend(unchecked_dependencies(state, job.spec()));
-    warnings.extend(old_agents(state, job.spec()));
     warnings.extend(super::pushed_image::outdated_warning(state, job));
     warnings
 }
@@ -54,7 +50,7 @@ pub fn start_warnings(state: &State, job: &Job, redactor: &ReportRedactor) -> Ve
     let mut warnings: Vec<_> = spec.tasks.iter().filter_map(of_task).flatten().collect();
     warnings.extend(crate::query::image_differences::warnings(state, job));
     warnings.extend(job.volumes_left_on.iter().map(|left| {
-        // Before format 5, the records still have both nodes as they were before a return.
+        // Records from before format 5 have both nodes as they were before a return.
         let id = spec.id();
         let outdated = job.volume_nodes.iter().find(|(index, _)| {
             state.returned_replica(&id, **index).is_some_and(|alloc| alloc.node == *left)
@@ -133,18 +129,4 @@ fn unchecked_dependencies(state: &State, spec: &JobSpec) -> Vec<String> {
         format!("{name} has no health check, so that service_healthy only waits for its start")
     };
     needed.map(|needed| warning(&needed.job.name)).collect()
-}
-
-fn old_agents(state: &State, spec: &JobSpec) -> Option<String> {
-    if !spec.is_compose() && spec.tasks.iter().all(|task| task.options.image_check.is_none()) {
-        return None;
-    }
-    let id = spec.id();
-    let nodes: BTreeSet<_> = state.live_of(&id).map(|alloc| &alloc.node).collect();
-    let old = nodes
-        .into_iter()
-        .find(|name| state.node(name).is_some_and(|node| !node.can(Capability::InspectsImages)))?;
-    Some(format!(
-        "the agent of {old} is too old to keep anonymous volumes and to run the image's check; upgrade it"
-    ))
 }

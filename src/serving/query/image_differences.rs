@@ -6,11 +6,9 @@ use crate::model::allocation::{Allocation, ReportKind};
 use crate::model::image::{Image, ImageChoice, names_registry, repository};
 use crate::model::image_content::{ImageDifference, push_command};
 use crate::model::job::TaskSpec;
-use crate::model::name::{NodeName, ProjectName};
+use crate::model::name::NodeName;
 use crate::model::node::NodeSpec;
 use crate::query::allocation::newest;
-use crate::query::pushed_image::old_agents;
-use crate::state::format::Rule;
 use crate::state::{Job, State};
 
 /// The different images of one name that are compared with each other.
@@ -51,7 +49,7 @@ pub(crate) fn warnings(state: &State, job: &Job) -> Vec<String> {
         if images.len() < 2 && lacking.is_empty() {
             continue;
         }
-        let remedy = copy_remedy(can_push(state), &spec.project, name);
+        let remedy = push_command(&spec.project, name);
         let images = Vec::from_iter(images.into_values());
         warnings.extend(difference_warning(name, &images, &remedy));
         let lacking = Vec::from_iter(lacking);
@@ -74,16 +72,6 @@ fn lacks_image(alloc: &Allocation, task: &TaskSpec) -> bool {
         && reported.has_error(ReportKind::NotStarted)
         // The task's secrets are read before, and their errors have the same kind.
         && reported.error.contains(&format!("image {}", repository(name)))
-}
-
-/// Whether the cluster stores pushed images, and all nodes can load them.
-pub fn can_push(state: &State) -> bool {
-    state.has(Rule::PushedImages) && old_agents(state).is_none()
-}
-
-/// How an image gets to the nodes without a registry.
-pub fn copy_remedy(can_push: bool, project: &ProjectName, name: &str) -> String {
-    if can_push { push_command(project, name) } else { "docker save and docker load".to_owned() }
 }
 
 /// The warning if some of the images that nodes have under a name differ.

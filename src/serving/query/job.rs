@@ -25,7 +25,6 @@ use crate::query::passwords::ReportRedactor;
 use crate::query::sentence::SummaryInput;
 use crate::query::unplaced::{companion_warning, placement_warnings, port_owner};
 use crate::query::{allocation, deployment, diff, framework, image, incident, passwords, run};
-use crate::state::format::Rule;
 use crate::state::{Job, JobChange, JobOutcome, State};
 use crate::view::job::{
     BlockingJob, ExposedPort, Failure, JobRow, JobStatus, JobVersionRow, Refusal, Unplaced,
@@ -664,10 +663,6 @@ pub fn warnings(state: &State, spec: &JobSpec) -> Vec<String> {
     {
         let what = "has ports, but is a batch job, which runs until it exits";
         warnings.push(format!("job {} {what}; for a service, add replicas: 1", spec.id()));
-    }
-    if spec.is_compose() && !state.has(Rule::PinnedImages) {
-        let what = "new images under the same name, their checks, and restart under depends_on";
-        warnings.push(format!("{what} have no effect until all servers are upgraded"));
     }
     warnings
 }

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::restore::first_names;
-use crate::model::capability::Capability;
 use crate::model::job::{JobSpec, TaskSpec};
 use crate::model::name::{JobId, ProjectName};
 use crate::model::node::{Node, NodeState};
@@ -223,13 +222,6 @@ pub fn platforms(state: &State) -> BTreeSet<String> {
     engine_nodes(state).filter_map(|node| node.platform()).collect()
 }
 
-/// Names the nodes that can't load pushed images, if there are any.
-pub fn old_agents(state: &State) -> Option<String> {
-    let old = engine_nodes(state).filter(|node| !node.spec.can(Capability::LoadsImages));
-    let names = first_names(old.map(|node| &node.spec.name))?;
-    Some(format!("the agents of {names} are too old to load pushed images; upgrade them"))
-}
-
 /// The warnings for a push.
 pub fn warnings(state: &State, image: &PushedImage) -> Vec<String> {
     let mut lacking = platforms(state);
@@ -239,7 +231,7 @@ pub fn warnings(state: &State, image: &PushedImage) -> Vec<String> {
             "nodes of {platforms} can't run this image; to use them, build it for their platform"
         )
     });
-    other_platforms.into_iter().chain(old_agents(state)).collect()
+    other_platforms.into_iter().collect()
 }
 
 #[cfg(test)]

@@ -5,7 +5,6 @@ use std::fmt::Display;
 
 use crate::model::time::Timestamp;
 use crate::model::topic::StoredMessage;
-use crate::state::format::Rule;
 use crate::state::topics::Topic;
 use crate::state::{Rejected, RestoreOptions, State};
 use crate::view::snapshot::RestorePlan;
@@ -22,18 +21,6 @@ pub(crate) fn first_names(items: impl Iterator<Item = impl Display>) -> Option<S
 
 fn sentence(what: &str, items: impl Iterator<Item = impl Display>) -> Option<String> {
     first_names(items).map(|names| format!("the restore {what}: {names}"))
-}
-
-/// Below format 5, nothing pauses the receivers of another cluster.
-fn receiver_warning(before: &State, saved: &State, after: &State) -> Option<String> {
-    if before.has(Rule::RestorePauses) || saved.cluster_id() == before.cluster_id() {
-        return None;
-    }
-    let ids = after.notifications().queues().map(|queue| &queue.receiver.id);
-    sentence(
-        "can't pause another cluster's receivers until all servers run this release",
-        ids.filter(|id| saved.notifications().queue(id).is_some()),
-    )
 }
 
 /// A topic's name with the number of its messages that `other` lacks, if there are any.
@@ -139,11 +126,7 @@ pub fn plan(
     let all = job_warnings(before, &after).into_iter().chain(topic_warnings(before, &after));
     let kept = before.topics().all().filter(|topic| is_covered(topic) && !options.replace_topics);
     Ok(RestorePlan {
-        warnings: all
-            .flatten()
-            .chain(left_out)
-            .chain(receiver_warning(before, saved, &after))
-            .collect(),
+        warnings: all.flatten().chain(left_out).collect(),
         topics_kept: kept.count() as u64,
         paused: super::restore_pause::status(&after, &|_| true),
     })

@@ -69,7 +69,6 @@ impl RuleHarness {
             _dir: dir,
         };
         this.apply(Command::FoundCluster { cluster_id: 1 });
-        this.apply(Command::RaiseFormat { format: 3 });
         this.put(text);
         this
     }

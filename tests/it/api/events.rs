@@ -139,7 +139,6 @@ async fn what_is_no_longer_kept_is_said() {
 #[tokio::test]
 async fn a_busy_project_erases_no_events_of_another() {
     let api = TestApi::start().await;
-    api.propose(orch::state::Command::RaiseFormat { format: 4 }).await;
     api.put("quiet?project=blog", "1").await.ok();
     let switch = AlertChange::Switch(Some(Default::default()), "A".into(), true);
     let alert = |fingerprint| Alert {

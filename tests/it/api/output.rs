@@ -152,10 +152,12 @@ async fn a_search_reads_more_replicas_than_can_be_merged_at_once() {
     api.submit(job).await.ok();
     api.plan().await;
     api.all_run().await;
-    // These agents don't confirm the comparison.
-    let end = Frame::Exit(Exit { code: 0 });
+    let end = Frame::Error(orch::rpc::v1::SessionError {
+        code: "failed".into(),
+        message: "disk error".into(),
+    });
     let (lines, asked) = read(&mut api, "/v1/logs?where=level!=info", end).await;
     assert_eq!((asked.len(), lines.len()), (70, 21));
-    assert!(lines[0]["error"].as_str().unwrap().contains("too old"), "{lines:?}");
+    assert!(lines[0]["error"].as_str().unwrap().contains("disk error"), "{lines:?}");
     assert_eq!(lines[20]["error"], "output of 50 more allocations is missing");
 }

@@ -1,6 +1,5 @@
 //! Releases over REST: accepted whole, planned, shown and undone.
 
-use orch::consensus::Tuning;
 use serde_json::{Value, json};
 
 use super::aloud::ready;
@@ -35,35 +34,27 @@ impl TestApi {
 }
 
 #[tokio::test]
-async fn files_are_accepted_together_or_not_at_all_also_in_an_older_format() {
-    for format in [4, 5] {
-        let api = TestApi::start_with(Tuning { format, ..Tuning::default() }).await;
-        let old = api.release(&json!({ "files": [file("old", "a:1", "")] })).await.ok().value();
-        assert!(old["releases"].is_null(), "{old}");
-        let [a, b] = ["a", "b"].map(|name| file(name, "a:1", HOST));
-        let refused = api.release(&json!({ "files": [a, b], "removes": ["old"] })).await;
-        assert!(refused.status.is_client_error(), "{}", refused.text());
-        assert!(refused.text().contains("shop.example.org"), "{}", refused.text());
-        for (request, said) in [
-            (json!({ "files": [a, file("c", "a:1", "replcas: 2")] }), "c.yaml: "),
-            (json!({ "files": [a, a] }), "defined twice"),
-            (json!({ "files": [a], "removes": ["a"] }), "both defined and removed"),
-            (json!({ "files": [] }), "files is empty"),
-        ] {
-            let detail = api.release(&request).await.problem(422, "invalid");
-            assert!(detail.contains(said), "{detail}");
-        }
-        assert!(!api.is_running("a") && api.is_running("old"));
-        let atomic = api.release(&json!({ "files": [a], "atomic": true })).await;
-        if format == 4 {
-            atomic.problem(409, "conflict");
-            let reply = api.release(&json!({ "files": [a], "removes": ["old"] })).await.ok();
-            assert_eq!(reply.value()["stopped"], json!(["old"]));
-        } else {
-            let made = json!([{ "project": "default", "number": 1, "created": true }]);
-            assert_eq!(atomic.ok().value()["releases"], made);
-        }
+async fn files_are_accepted_together_or_not_at_all() {
+    let api = TestApi::start().await;
+    let old = api.release(&json!({ "files": [file("old", "a:1", "")] })).await.ok().value();
+    assert!(old["releases"].is_null(), "{old}");
+    let [a, b] = ["a", "b"].map(|name| file(name, "a:1", HOST));
+    let refused = api.release(&json!({ "files": [a, b], "removes": ["old"] })).await;
+    assert!(refused.status.is_client_error(), "{}", refused.text());
+    assert!(refused.text().contains("shop.example.org"), "{}", refused.text());
+    for (request, said) in [
+        (json!({ "files": [a, file("c", "a:1", "replcas: 2")] }), "c.yaml: "),
+        (json!({ "files": [a, a] }), "defined twice"),
+        (json!({ "files": [a], "removes": ["a"] }), "both defined and removed"),
+        (json!({ "files": [] }), "files is empty"),
+    ] {
+        let detail = api.release(&request).await.problem(422, "invalid");
+        assert!(detail.contains(said), "{detail}");
     }
+    assert!(!api.is_running("a") && api.is_running("old"));
+    let atomic = api.release(&json!({ "files": [a], "atomic": true })).await;
+    let made = json!([{ "project": "default", "number": 1, "created": true }]);
+    assert_eq!(atomic.ok().value()["releases"], made);
 }
 
 #[tokio::test]

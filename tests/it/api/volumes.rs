@@ -1,20 +1,20 @@
-//! Lists of volumes over many nodes, and agents of an older release.
+//! Lists of volumes over many nodes.
 
 use orch::model::node::NodeSpec;
 use orch::rpc::v1::session_frame::Frame;
 use orch::rpc::v1::{EngineVolume, EngineVolumes, SessionFrame};
 use orch::state::Command;
 
-use super::{TestApi, within};
+use super::TestApi;
 
 #[tokio::test]
 async fn a_list_asks_each_node_once_in_pages_and_names_those_without_an_answer() {
     let mut api = TestApi::start().await;
-    api.node("old").await;
-    let old = NodeSpec::clone(api.state().nodes().next().unwrap());
+    api.node("n99").await;
+    let first = NodeSpec::clone(api.state().nodes().next().unwrap());
     let register = |agent_id| {
         let name = format!("n{agent_id}").parse().unwrap();
-        let spec = NodeSpec { name, agent_id, version: "0.3.0".into(), ..old.clone() };
+        let spec = NodeSpec { name, agent_id, ..first.clone() };
         api.propose(Command::RegisterNode { spec })
     };
     futures::future::join_all((100..400).map(register)).await;
@@ -39,25 +39,9 @@ async fn a_list_asks_each_node_once_in_pages_and_names_those_without_an_answer()
     let cursor = first["next_cursor"].as_str().unwrap();
     let last = api.get(&format!("/v1/volumes?cursor={cursor}")).await.ok().value();
     assert!(last["next_cursor"].is_null());
-    assert_eq!([&first, &last].map(|page| page["items"].as_array().unwrap().len()), [255, 44]);
+    assert_eq!([&first, &last].map(|page| page["items"].as_array().unwrap().len()), [255, 45]);
     assert_eq!(first["unanswered"][0]["node"], "n100");
-    assert!(last["unanswered"][0]["reason"].as_str().unwrap().contains("upgrade it"));
     api.send("DELETE", "/v1/volumes/foreign?project=shop&node=n101", &[], "")
         .await
         .problem(409, "conflict");
-}
-
-#[tokio::test]
-async fn an_older_agent_gets_no_command_whose_options_it_lacks() {
-    let mut api = TestApi::start().await;
-    api.node("old").await;
-    api.submit("job: web\nreplicas: 1\nimage: a:1").await.ok();
-    api.plan().await;
-    let address = api.serve().await;
-    for route in ["allocations/a1/exec?user=7&", "allocations/a1/exec?env=A=1&", "jobs/web/exec?"] {
-        let url = format!("ws://{address}/v1/{route}command=id");
-        let refused = within(tokio_tungstenite::connect_async(url)).await.unwrap_err();
-        assert!(refused.to_string().contains("409"), "{refused}");
-    }
-    assert!(api.sessions.try_recv().is_err());
 }

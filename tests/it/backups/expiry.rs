@@ -193,47 +193,6 @@ fn no_other_snapshot_takes_the_place_of_a_missing_one() {
 }
 
 #[test]
-fn nothing_is_pruned_below_format_5_and_the_first_run_after_it_catches_up() {
-    let mut site = BackupSite::start_at(Some("4"));
-    site.run("echo cols > $V/data/f; put --keep 0s --keep-last 1; echo rows > $V/data/f").ok();
-    for _ in 0..2 {
-        site.run("orch backup run b").ok().says(&["no snapshot expires until"]);
-    }
-    let [_, _, first] = site.snapshots().try_into().unwrap();
-    let packs = || site.run("find $R/data -type f | sort").ok().stdout;
-    let before = packs();
-    site.run(&format!("orch backup rm b -y --snapshot {first}")).ok();
-    assert_eq!(site.snapshots().len(), 2);
-    assert_eq!(packs(), before);
-
-    // An upgraded agent gets this from a leader of 0.4.0.
-    let repository = site.cluster.path().join("targets/b");
-    let open = WorkerTask::Open { password: "open sesame".into(), may_create: false };
-    let WorkerReply { key, mut snapshots, .. } = work(&repository, "", open);
-    let last = snapshots.remove(0);
-    let now = last.at + Millis(9);
-    let backup = last.backup.clone();
-    let files = tempfile::tempdir().unwrap();
-    std::fs::write(files.path().join("f"), "rows\n").unwrap();
-    let unmarked = [snapshots[0].at, last.at].map(|at| {
-        let one = BackupSnapshot { at, cluster: None, ..last.clone() };
-        let task = WorkerTask::SaveVolumes(one, vec![files.path().into()]);
-        work(&repository, &key, task).snapshots.remove(0).id
-    });
-    let retention = BackupRetention::new(Millis(0), 1);
-    let query = ExpiryQuery { backup, retention, now, ..ExpiryQuery::default() };
-    let reply = work(&repository, &key, WorkerTask::Expire(Box::new(query)));
-    assert!(reply.warning.unwrap().contains("no snapshot expires until"));
-    assert_eq!(site.snapshots().len(), 4);
-    site.run(&format!("restic forget {}", unmarked.join(" "))).ok();
-
-    site.cluster.set_environment("s1", "ORCH_TEST_FORMAT", None);
-    site.cluster.restart("s1");
-    site.wait("orch backup run b 2>&1 | grep removed");
-    assert_eq!(site.snapshots().len(), 1);
-}
-
-#[test]
 fn a_rehearsal_and_a_shorter_retention_remove_nothing_until_that_is_accepted() {
     let site = BackupSite::start();
     let repository = site.cluster.path().join("targets/b");
@@ -282,19 +241,4 @@ fn a_rehearsal_and_a_shorter_retention_remove_nothing_until_that_is_accepted() {
     site.run(&format!("orch backup put b {flags}; orch backup run b"))
         .ok()
         .says(&["6 weekly", &removed]);
-    an_older_program_gets_no_later_setting_and_drops_none(&site);
-}
-
-fn an_older_program_gets_no_later_setting_and_drops_none(site: &BackupSite) {
-    let http = site.cluster.http("s1");
-    let headers = [("user-agent", "orch/0.4.0"), ("content-type", "application/json")];
-    let send = |method: &str, path: &str, body: String| {
-        http.send(method, path, &headers, body.into_bytes()).unwrap().ok().value()
-    };
-    let mut settings = send("GET", "/v1/backups/b", String::new())["settings"].take();
-    assert!(settings.get("keep_weekly").is_none(), "{settings}");
-    assert_eq!(send("GET", "/v1/backups", String::new())["items"][0]["settings"], settings);
-    settings["keep_last"] = 7.into();
-    send("PUT", "/v1/backups/b", serde_json::json!({ "settings": settings }).to_string());
-    site.run("orch backup status b").ok().says(&["6 weekly", "the last 7"]);
 }

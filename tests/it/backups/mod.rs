@@ -35,15 +35,9 @@ struct BackupSite {
 
 impl BackupSite {
     fn start() -> Self {
-        Self::start_at(None)
-    }
-
-    /// With a server that supports only this format.
-    fn start_at(format: Option<&str>) -> Self {
         let mut cluster = Cluster::empty();
         cluster.set_secure(true);
         cluster.add_server("s1", &["--node-timeout", "6s"]);
-        cluster.set_environment("s1", "ORCH_TEST_FORMAT", format);
         cluster.start_member("s1");
         cluster.agent("n1", &["--runtime", "process"]);
         cluster.submit(&format!(

@@ -47,12 +47,15 @@ fn an_application_is_planned_run_changed_and_stopped() {
     of(&["ps", "once"]).says(&["complete: exited with code 0"]);
     of(&["status", "once"]).says(&["once has exited with code 0"]);
     of(&["start", "once"]).says(&["complete: exited with code 0"]);
-    for (program, healthy) in [("orch/0.4.0", 1), ("curl/8.14.1", 0)] {
-        let headers = [("user-agent", program)];
-        let http = cluster.http("s1");
-        let reply = http.send("GET", "/v1/jobs/once?project=myshop", &headers, Vec::new());
-        assert_eq!(reply.unwrap().ok().value()["healthy"], healthy, "{program}");
-    }
+    assert_eq!(
+        cluster
+            .http("s1")
+            .send("GET", "/v1/jobs/once?project=myshop", &[], Vec::new())
+            .unwrap()
+            .ok()
+            .value()["healthy"],
+        0
+    );
     plans_are_short(&cluster);
     a_server_reads_a_pasted_file(&cluster);
     cluster.orch(&["exec", "-p", "myshop", "web", "--", "nslookup", "my_db"]).ok();

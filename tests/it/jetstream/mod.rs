@@ -75,16 +75,3 @@ fn clients_get_the_same_results_as_from_nats_server() {
     let seeds = std::env::var("ORCH_JETSTREAM_SEEDS").unwrap_or("1..12".to_owned());
     run_script("differential.py", &authority, &[&peer, &own, "--token", &admin, "--seeds", &seeds]);
 }
-
-#[test]
-fn the_rules_of_subjects_are_refused_by_name_at_format_4() {
-    let mut cluster = Cluster::empty();
-    let address = cluster.add_server("s1", &[]).port(4222);
-    cluster.arguments("s1").extend(["--nats-addr".to_owned(), address.to_string()]);
-    cluster.set_environment("s1", "ORCH_TEST_FORMAT", Some("4"));
-    cluster.start_member("s1");
-    wait_until("the NATS port", LONG, || {
-        TcpStream::connect(address).map_err(|error| error.to_string())
-    });
-    run_script("format_4.py", Path::new("/dev/null"), &[&format!("nats://{address}")]);
-}

@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::fixture::{Fixture, contains};
 use crate::notifications::{Webhook, wait_for_text};
@@ -171,13 +171,6 @@ fn a_second_push_waits_for_a_migration_and_its_failure_is_that_of_the_sync() {
     shop.orch("source sync shop").code(1).says(&["job migrate has failed", "orch restart migrate"]);
     assert_eq!(log(), "begin 1\nend 1\nbegin 2\nend 2\n");
     assert_eq!(shop.push("failed")["in_sync"], false);
-    let problems = |program: &str| {
-        let headers = [("user-agent", program)];
-        let reply = shop.http.send("GET", "/v1/sources/shop?project=shop", &headers, Vec::new());
-        reply.unwrap().ok().value()["problems"].take()
-    };
-    contains(&problems("orch/0.3.0"), "is applied, but job migrate has failed");
-    assert_eq!(problems("orch/0.4.0"), json!([]));
     commit(3, 0);
     shop.orch("source sync shop").ok().says(&["synced"]);
 }

@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use crate::support::zookeeper::{CLIENT_PORT, Options, ZooKeeper};
 use crate::support::zookeeper_client::{Client, mode};
-use crate::support::{Cluster, LONG, LoopbackAddress, SHORT, wait_until};
+use crate::support::{Cluster, LONG, LoopbackAddress, wait_until};
 
 /// 50 MB, as `jute.maxbuffer` is often written.
 const BUFFER: &str = "0x3200000";
@@ -180,35 +180,6 @@ fn large_requests_that_do_not_arrive_hold_up_no_others_and_take_no_memory() {
     let large = data(49, 1);
     client.create("/large", &large, mode::PERSISTENT);
     assert!(client.get("/large").unwrap() == large);
-}
-
-#[test]
-fn a_server_that_others_could_not_follow_refuses_large_requests() {
-    let mut cluster = Cluster::empty();
-    let address = LoopbackAddress::next().port(CLIENT_PORT);
-    cluster.add_server("s1", &["--zk-addr", &address.to_string(), "--zk-max-request", "5Mi"]);
-    // What the first release supports.
-    cluster.set_environment("s1", "ORCH_TEST_FORMAT", Some("1"));
-    cluster.start_member("s1");
-    let large = data(4, 1);
-    let acl = || vec![Acl::open()];
-    let create = || CreateRequest { path: "/large", data: Some(&large), acl: acl(), flags: 0 };
-    let mut client = connect(address);
-    client.create("/small", &large[..1 << 20], mode::PERSISTENT);
-    assert!(client.call(Op::Create, &create()).is_err(), "its connection is closed");
-    wait_until("the reason in the log", SHORT, || {
-        let log = cluster.log("s1");
-        let why = "not all servers support requests of this size yet";
-        if log.contains(why) { Ok(()) } else { Err(log) }
-    });
-    cluster.kill("s1");
-    cluster.set_environment("s1", "ORCH_TEST_FORMAT", None);
-    cluster.start_member("s1");
-    wait_until("the new format", LONG, || match connect(address).call(Op::Create, &create()) {
-        Ok(Ok(_)) => Ok(()),
-        other => Err(format!("{other:?}")),
-    });
-    assert!(connect(address).get("/large").unwrap() == large);
 }
 
 #[test]

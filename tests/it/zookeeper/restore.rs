@@ -137,19 +137,3 @@ fn a_migration_that_is_restored_elsewhere_and_has_no_contact_needs_a_person() {
     assert!(metrics.contains("orch_zk_migration_last_contact_seconds{migration=\"move\"} "));
     assert!(!metrics.contains(lag));
 }
-
-#[test]
-fn below_format_3_sessions_only_prevent_the_restore_of_the_whole_cluster() {
-    let mut cluster = Cluster::empty();
-    let endpoint = LoopbackAddress::next().port(CLIENT_PORT);
-    cluster.add_server("s1", &["--zk-addr", &endpoint.to_string()]);
-    cluster.set_environment("s1", "ORCH_TEST_FORMAT", Some("2"));
-    cluster.start_member("s1");
-    let _session = connect(endpoint);
-    cluster.orch(&["var", "put", "colour", "red", "--project", "shop"]).ok();
-    let [whole, shop] =
-        [save(&cluster, "whole.snap"), cluster.path().join("shop.snap").display().to_string()];
-    cluster.orch(&["snapshot", "save", &shop, "--project", "shop"]).ok();
-    cluster.orch(&["snapshot", "restore", &whole, "--yes"]).says(&["would see the tree go back"]);
-    cluster.orch(&["snapshot", "restore", &shop, "--yes"]).ok();
-}

@@ -206,7 +206,6 @@ mod tests {
         let spec = Arc::new(read(file, Format::Yaml).unwrap().remove(0));
         let mut state = ClusterState::default();
         let id = spec.id();
-        assert!(apply(&mut state, Command::RaiseFormat { format: 3 }));
         assert!(apply(&mut state, Command::SubmitJob { spec, if_version: None }));
         let mut expected = (**state.job(&id).unwrap().spec()).clone();
         let task = expected.tasks[0].name.to_string();

@@ -101,8 +101,7 @@ impl<'s> RuleRows<'s> {
         let id = builtin_id(rule.name);
         let alerts = self.alerts.get(&id).cloned().unwrap_or_default();
         let is_on = table.switch(self.only, id).unwrap_or(rule.on_by_default);
-        let error =
-            self.state.has(format::Rule::Alerts).then(|| table.error(None, id).unwrap_or_default());
+        let error = Some(table.error(None, id).unwrap_or_default());
         let row = AlertRuleRow {
             name: rule.name.to_owned(),
             r#type: "builtin".to_owned(),

@@ -2,7 +2,6 @@
 //! repository. One of the cluster or of all projects is in project `default`; seeing it needs
 //! `read:job` everywhere, and anything else all permissions.
 
-mod older_callers;
 mod retention;
 mod runs;
 mod settings;

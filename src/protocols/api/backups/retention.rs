@@ -5,7 +5,6 @@ use crate::model::backup::{BackupId, BackupRetention, BackupSpec, ExpiryGuard, K
 use crate::model::time::{Millis, Timestamp};
 use crate::rpc::backup::WorkerReply;
 use crate::state::State;
-use crate::state::format::Rule;
 use crate::view::backup::{BackupSettings, BackupWritten};
 
 /// The runs among which the shortest interval of a schedule is sought.
@@ -48,12 +47,11 @@ fn short_keep_warning(spec: &BackupSpec, now: Timestamp) -> Option<String> {
     })
 }
 
-/// The reply to a `put`, without its run. Below format 5, the state can't hold snapshots back, so
-/// `spec` gets a retention that keeps them.
+/// The reply to a `put`, without its run.
 pub(super) fn review(
     state: &State,
     id: &BackupId,
-    spec: &mut BackupSpec,
+    spec: &BackupSpec,
     start: bool,
     listed: &WorkerReply,
     now: Timestamp,
@@ -71,9 +69,9 @@ pub(super) fn review(
         );
     }
     let held = outcome.held();
-    if state.has(Rule::GuardedExpiry) && start {
+    if start {
         warnings.extend(outcome.warnings(id));
-    } else if state.has(Rule::GuardedExpiry) {
+    } else {
         // Volumes may still have to be restored from a paused backup, so only its runs name remedies.
         warnings.extend(outcome.other.map(|other| other.to_string()));
         let held = outcome.describe_held().map(|held| format!("; the backup {held}"));
@@ -81,19 +79,6 @@ pub(super) fn review(
             "the retention of the existing snapshots is not known, so none expires until you \
              accept that{}",
             held.unwrap_or_default()
-        ));
-    } else if let Some(earlier) = earlier
-        && (held > 0 || is_unknown)
-    {
-        let retention = &mut spec.retention;
-        retention.keep = retention.keep.max(earlier.keep);
-        retention.keep_last = retention.keep_last.max(earlier.keep_last);
-        warnings.push(format!(
-            "the retention would expire {held} of the existing snapshots, and accepting that needs \
-             format {}, so the backup keeps {}, and the last {}; repeat this after the upgrade",
-            Rule::GuardedExpiry.format(),
-            retention.keep,
-            retention.keep_last
         ));
     }
     BackupWritten { run: None, held_snapshots: (!is_unknown).then_some(held), warnings }

@@ -1,10 +1,9 @@
 //! Shows backups, starts and cancels their runs, and removes them.
 
 use axum::extract::State;
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::StatusCode;
 use axum::{Extension, Json};
 
-use super::older_callers::readable;
 use super::{check_change, find, id_of, may_see, written};
 use crate::api::view::Page;
 use crate::control::{Caller, Context, Problem, blocking};
@@ -37,15 +36,13 @@ pub(crate) async fn list_backups(
     Extension(caller): Extension<Caller>,
     ListScope(listed): ListScope,
     Params(_query): Params<BackupProject>,
-    headers: HeaderMap,
 ) -> Result<Indexed<Page<BackupRow>>, ProblemResponse> {
     let view = context.newest().await?;
     let now = context.consensus.state_time();
     let plans = view.state.backup_plans().all();
     let plans = plans.filter(|plan| listed.includes(&plan.id.project) && may_see(&caller, plan));
     let plans = Vec::from_iter(plans.cloned());
-    let rows =
-        move || plans.iter().map(|plan| readable(row(&view.state, plan, now), &headers)).collect();
+    let rows = move || plans.iter().map(|plan| row(&view.state, plan, now)).collect();
     Ok(Indexed(
         view.applied_index,
         Page { items: blocking(&context, rows).await?, next_cursor: None },
@@ -63,12 +60,11 @@ pub(crate) async fn get_backup(
     Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<BackupName>,
     Params(query): Params<BackupProject>,
-    headers: HeaderMap,
 ) -> Result<Json<BackupRow>, ProblemResponse> {
     let plan = find(&context, &caller, &id_of(name, &query)?).await?;
     let state = context.newest().await?.state;
     let now = context.consensus.state_time();
-    Ok(Json(blocking(&context, move || readable(row(&state, &plan, now), &headers)).await?))
+    Ok(Json(blocking(&context, move || row(&state, &plan, now)).await?))
 }
 
 async fn change(

@@ -5,17 +5,14 @@ use std::fmt::Display;
 use std::str::FromStr;
 
 use axum::extract::State;
-use axum::http::HeaderMap;
 use axum::{Extension, Json};
 use zeroize::Zeroizing;
 
-use super::older_callers::combine;
 use super::retention::{retention_of, review};
-use super::{check_change, id_of, may_see, written};
+use super::{check_change, id_of, written};
 use crate::api::volumes::catalog::VolumeCatalog;
 use crate::control::{Caller, Context, Problem};
 use crate::http::extract::{JsonBody, NoIdempotencyKey, Params, PathParam};
-use crate::http::older_program::OlderProgram;
 use crate::http::reply::ProblemResponse;
 use crate::http::routes::{Route, route};
 use crate::limits::{
@@ -32,7 +29,6 @@ use crate::rpc::backup::{RepositoryCredentials, WorkerTask};
 use crate::server::backups::BackupRepository;
 use crate::server::secrets::vault::VaultError;
 use crate::state::backups::BackupAction;
-use crate::state::format::Rule;
 use crate::view::backup::{BackupProject, BackupSettings, BackupWritten, PutBackup};
 
 pub(crate) const ROUTES: &[Route] = &[route!(put_backup, Write, Job, Project)];
@@ -219,40 +215,12 @@ pub(crate) async fn put_backup(
     PathParam(name): PathParam<BackupName>,
     Params(query): Params<BackupProject>,
     NoIdempotencyKey: NoIdempotencyKey,
-    headers: HeaderMap,
-    JsonBody(mut request): JsonBody<PutBackup>,
+    JsonBody(request): JsonBody<PutBackup>,
 ) -> Result<Json<BackupWritten>, ProblemResponse> {
     let id = id_of(name, &query)?;
     let catalog = VolumeCatalog::read(&context).await?;
     let state = &catalog.state;
-    if OlderProgram::of(&headers).is_some()
-        && let Some(plan) = state.backup_plans().get(&id)
-        && may_see(&caller, plan)
-    {
-        request.settings = combine(request.settings, crate::query::backup::settings(&plan.spec));
-    }
-    let mut spec = spec_of(&catalog, &caller, &id, &request.settings)?;
-    if !state.has(Rule::VolumeBackups) {
-        let format = Rule::VolumeBackups.format();
-        let detail =
-            format!("backups need format {format}; upgrade all servers, see: orch help upgrade");
-        return Err(Problem::conflict(detail).into());
-    }
-    if request.session_token.is_some() && !state.has(Rule::BackupSessionTokens) {
-        let format = Rule::BackupSessionTokens.format();
-        let detail = format!(
-            "session_token: needs format {format}; upgrade all servers, or unset AWS_SESSION_TOKEN"
-        );
-        return Err(Problem::conflict(detail).into());
-    }
-    if spec.has_part_settings() && !state.has(Rule::BackupParts) {
-        let detail = format!(
-            "live_volumes, exclude_volumes and before_timeout need format {}; upgrade all servers, \
-             see: orch help upgrade",
-            Rule::BackupParts.format()
-        );
-        return Err(Problem::conflict(detail).into());
-    }
+    let spec = spec_of(&catalog, &caller, &id, &request.settings)?;
     state.check_backup(&id, &spec).map_err(Problem::from)?;
     // A caller that has the password knows whose repository it is.
     let takes_over = request.password.is_some();
@@ -297,7 +265,7 @@ pub(crate) async fn put_backup(
         context.vault.current().await?.seal(&id.purpose(), &plain).map_err(VaultError::from)?;
     let is_new = opened.snapshots.iter().all(|one| one.backup != id.to_string());
     let start = !is_paused && (is_new || known.is_some());
-    let reply = review(state, &id, &mut spec, start, &opened, context.consensus.state_time());
+    let reply = review(state, &id, &spec, start, &opened, context.consensus.state_time());
     let command = BackupAction::Put { spec: spec.into(), sealed: RawBytes(sealed), start }.on(&id);
     let committed = context.propose_authored(&caller, None, command, &[], takes_over).await?;
     let run = written(&committed.reply).run;

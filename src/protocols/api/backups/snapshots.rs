@@ -4,7 +4,6 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
-use tokio::sync::watch;
 
 use super::{check_change, find, id_of};
 use crate::api::volumes::single::VolumeTarget;
@@ -21,11 +20,10 @@ use crate::model::name::BackupName;
 use crate::model::project::ISOLATED_VOLUME;
 use crate::model::volume::VolumeId;
 use crate::query::backup::{RestoreChoice, choose_restore, snapshot_rows};
-use crate::rpc::backup::{LossQuery, UnreadPaths, WorkerReply, WorkerTask};
-use crate::server::backups::{BackupRepository, BackupRepositoryError, SnapshotRestore};
+use crate::rpc::backup::{LossQuery, WorkerReply, WorkerTask};
+use crate::server::backups::{BackupRepository, BackupRepositoryError};
 use crate::state::State as ClusterState;
 use crate::state::backups::BackupAction;
-use crate::state::format::Rule;
 use crate::state::restore_pause::REHEARSAL_WAIT;
 use crate::state::volumes::{OperationKind, OperationSnapshot, OperationSource, OperationVolume};
 use crate::view::backup::{
@@ -83,8 +81,7 @@ pub(crate) async fn list_backup_snapshots(
 }
 
 /// Removes a snapshot with its data, unless it is the last one of this cluster or of a copy that
-/// it knows, or the last full one of a volume. Below format 5, its data stays until a later expiry.
-/// Needs `exec:job` too.
+/// it knows, or the last full one of a volume. Needs `exec:job` too.
 #[utoipa::path(
     delete, path = "/v1/backups/{name}/snapshots", tag = "backups",
     params(("name" = String, Path, description = "The backup's name"), RemoveBackupSnapshot),
@@ -117,7 +114,6 @@ pub(crate) async fn remove_backup_snapshot(
     if state.is_rehearsal() {
         return Err(Problem::conflict(format!("backups are {REHEARSAL_WAIT}")).into());
     }
-    let has_census = state.has(Rule::BackupLosses);
     let current = state.current_series();
     let now = context.consensus.state_time();
     let mut past = state.snapshot_lineage(&plan).history(&snapshots);
@@ -145,13 +141,9 @@ pub(crate) async fn remove_backup_snapshot(
         }
         return Err(Problem::conflict(warning).into());
     }
-    // Without a census, the listing may be incomplete, and a prune would remove the others' data.
-    let mut listed = None;
-    if has_census {
-        let action = BackupAction::Uncount(snapshot.short_id().to_owned(), snapshot.at);
-        context.propose_internal(action.on(&plan.id)).await.map_err(Problem::from)?;
-        listed = Some(all.into_iter().map(|one| one.id).collect());
-    }
+    let action = BackupAction::Uncount(snapshot.short_id().to_owned(), snapshot.at);
+    context.propose_internal(action.on(&plan.id)).await.map_err(Problem::from)?;
+    let listed = Some(all.into_iter().map(|one| one.id).collect());
     repository
         .run(WorkerTask::Forget(snapshot.id.clone(), listed), None)
         .await
@@ -299,7 +291,7 @@ async fn loss_warning(
 }
 
 /// Restores a volume on any node, in place of a lost copy or under another name. It ends when the
-/// volume is complete; until then, nothing changes. From format 5 on, it is an operation, which
+/// volume is complete; until then, nothing changes. It is an operation, which
 /// continues without its client. Needs `exec:job` too.
 #[utoipa::path(
     post, path = "/v1/backups/{name}/restore", tag = "backups",
@@ -396,9 +388,8 @@ pub(crate) async fn restore_backup(
         None => loss_warning(&context, &repository, &plan, &choice, lineage).await,
     };
     let RestoreChoice { snapshot, item, warning, .. } = choice;
-    let project = item.project.to_string();
     let is_process = item.kind == BackupItemKind::ProcessVolume;
-    let named = (name, Some(project.clone()), node, is_process);
+    let named = (name, Some(item.project.to_string()), node, is_process);
     let target = VolumeTarget::find(&context, &caller, named, request.name.is_some()).await?;
     let mut restore = target.into_restore(OperationKind::Restore, &caller)?;
     let name = restore.reply.name.clone();
@@ -416,57 +407,26 @@ pub(crate) async fn restore_backup(
     }
     let warnings = origin.into_iter().chain(loss).chain(restore.reply.warning.take().or(warning));
     restore.reply.warning = warnings.reduce(|first, second| format!("{first}; {second}"));
-    if restore.is_operation {
-        let source = OperationSnapshot {
-            backup: plan.id.clone(),
-            snapshot: snapshot.id.clone(),
-            at: snapshot.at,
-            item: item.clone(),
-            allow_damaged: request.allow_damaged,
-        };
-        let mut order = restore.order;
-        order.volumes[0].source = Some(OperationSource::Snapshot(Box::new(source)));
-        let operation = StartedOperation::start(&context, &caller, order).await?;
-        let volume = restore.reply;
-        let snapshot = snapshot.into();
-        if detach {
-            let started =
-                BackupRestoreStarted { operation: operation.row().await?, volume, snapshot };
-            return Ok((StatusCode::ACCEPTED, Json(started)).into_response());
-        }
-        let ended = operation.ended().await?;
-        ended.outcome()?;
-        let result = ended.record.order.volumes.first().and_then(OperationVolume::result);
-        let unread = result.map(|result| result.unread.clone()).unwrap_or_default();
-        let unread_count = result.map(|result| result.unread_count).filter(|count| *count > 0);
-        return Ok(Json(BackupRestored { volume, snapshot, unread, unread_count }).into_response());
-    }
-    let is_same = VolumeId::of_copy(&name, false).0 == VolumeId::of_copy(&item.name, false).0;
-    let order = SnapshotRestore {
+    let source = OperationSnapshot {
+        backup: plan.id.clone(),
         snapshot: snapshot.id.clone(),
+        at: snapshot.at,
         item: item.clone(),
-        node: node.clone(),
-        name: name.clone(),
-        project,
-        may_replace: request.replace,
         allow_damaged: request.allow_damaged,
     };
-    let done = repository.restore(order, watch::Sender::default()).await;
-    if done.as_ref().is_err_and(BackupRepositoryError::is_damaged_data) {
-        // The error of the restore matters more than that of this.
-        let _ = context.propose_internal(BackupAction::Damaged.on(&plan.id)).await;
-    }
-    let UnreadPaths { paths: unread, count } = done.map_err(|why| {
-        Problem::conflict(format!("can't restore volume {name} on {node}: {why}"))
-    })?;
-    let from = CopyBackup {
-        backup: plan.id.clone(),
-        series: item.series.clone(),
-        at: snapshot.at,
-        is_restored: true,
-    };
-    let volume = restore.record(&context, &caller, is_same.then_some(from)).await?;
+    let mut order = restore.order;
+    order.volumes[0].source = Some(OperationSource::Snapshot(Box::new(source)));
+    let operation = StartedOperation::start(&context, &caller, order).await?;
+    let volume = restore.reply;
     let snapshot = snapshot.into();
-    let unread_count = (count > 0).then_some(count);
+    if detach {
+        let started = BackupRestoreStarted { operation: operation.row().await?, volume, snapshot };
+        return Ok((StatusCode::ACCEPTED, Json(started)).into_response());
+    }
+    let ended = operation.ended().await?;
+    ended.outcome()?;
+    let result = ended.record.order.volumes.first().and_then(OperationVolume::result);
+    let unread = result.map(|result| result.unread.clone()).unwrap_or_default();
+    let unread_count = result.map(|result| result.unread_count).filter(|count| *count > 0);
     Ok(Json(BackupRestored { volume, snapshot, unread, unread_count }).into_response())
 }

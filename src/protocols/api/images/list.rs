@@ -18,7 +18,6 @@ use crate::page;
 use crate::query::pushed_image::{self, ImageKey};
 use crate::server::ImageCopies;
 use crate::state::State as ClusterState;
-use crate::state::format::Rule;
 use crate::value_changes::may_read;
 use crate::view::Page;
 use crate::view::image::{ImageTargets, ImageView};
@@ -100,18 +99,13 @@ pub(crate) async fn read_image_targets(
     Ok(Json(ImageTargets {
         platforms: Vec::from_iter(pushed_image::platforms(&state)),
         is_dev: context.is_dev,
-        refusal: refusal.or_else(|| pushed_image::old_agents(&state)),
+        refusal,
         names: pushed.iter().flat_map(|images| images.names.keys().cloned()).collect(),
     }))
 }
 
-/// Refuses a push that the cluster's format or a policy does not allow.
+/// Refuses a push that a policy does not allow.
 pub(super) fn check_pushable(state: &ClusterState, project: &ProjectName) -> Result<(), Problem> {
-    if !state.has(Rule::PushedImages) {
-        return Err(Problem::conflict(
-            "pushed images need all servers to be upgraded; see: orch server ls",
-        ));
-    }
     pushed_images_refusal(state, project).map_or(Ok(()), |why| Err(Problem::conflict(why)))
 }
 

@@ -128,14 +128,6 @@ impl ProxyLogSource {
     async fn fetch(&mut self, streams: &AccessLogStreams, max_bytes: u32, follow: bool) {
         let query = AccessLogQuery { max_bytes, ..self.query.clone() };
         let answer = streams.page(&self.proxy, query).await;
-        let needs_confirmation = self.query.filter.as_ref().is_some_and(|filter| filter.confirm);
-        let answer = match answer {
-            Ok(page) if needs_confirmation && !page.confirmed => Err(format!(
-                "proxy {} is too old for this filter; upgrade it, or use only FIELD=VALUE",
-                self.proxy
-            )),
-            answer => answer,
-        };
         let page = match answer {
             Ok(page) => page,
             Err(problem) => {

@@ -37,7 +37,7 @@ use crate::query::logs::expired::ExpiredAllocation;
 use crate::query::logs::fallback::{
     FallbackFilter as Kept, LogFallback, LogsUnavailable, describe_deleted,
 };
-use crate::query::logs::merge::{LogMerger, ReplicaLogSource, ReplyChecks};
+use crate::query::logs::merge::{LogMerger, ReplicaLogSource};
 use crate::query::logs::scope::{LogScope, is_readable, readable_since, task_names};
 use crate::query::logs::selector::LogSelector;
 use crate::rpc::v1::session_request::Kind;
@@ -155,15 +155,6 @@ impl LogOptions {
         self.around != (0, 0)
     }
 
-    pub(super) fn checks(&self) -> ReplyChecks {
-        let compares = self.fields.iter().any(|field| field.as_equality().is_none());
-        // An older agent would count the later lines of that millisecond.
-        let splits_millisecond =
-            self.tail.is_some() && self.until_nanos.is_some_and(|at| !at.is_multiple_of(1_000_000));
-        let needs_confirmation = compares || splits_millisecond || self.has_context();
-        ReplyChecks { needs_confirmation, since: self.since_nanos, until: self.until_nanos }
-    }
-
     /// What the servers know of an allocation's output without its agent.
     fn fallback(&self, alloc: &Allocation) -> LogFallback {
         let task = self.task.as_ref();
@@ -246,7 +237,7 @@ impl LogOptions {
             until: self.until,
             fields,
             comparisons,
-            confirm: self.checks().needs_confirmation,
+            confirm: false,
             lines_before: self.around.0,
             lines_after: self.around.1,
             since_nanos: self.since_nanos,
@@ -562,7 +553,6 @@ impl LogFeed {
         mut merge: LogMerger,
         followed: Option<FollowedJobs>,
     ) -> Self {
-        merge.checks = options.checks();
         let began = context.clock.now().0;
         let opening = FuturesUnordered::new();
         let waiting = VecDeque::new();

@@ -322,12 +322,11 @@ impl JobsSearch {
                 options.since_nanos = options.since_nanos.max(boundary.unwrap_or(0));
             }
         }
-        let checks = options.checks();
         let mut source = self.open(alloc, options).await;
         let mut unfinished = BTreeMap::new();
         let mut number = 0;
         let mut beyond = 0;
-        while let Some(lines) = source.next_lines(checks).await {
+        while let Some(lines) = source.next_lines().await {
             let mut window = window.lock().await;
             for (at, line) in lines {
                 follow &= line.error.is_none();

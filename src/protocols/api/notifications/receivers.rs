@@ -23,11 +23,10 @@ use crate::model::notification::{Receiver, ReceiverId, ReceiverKind};
 use crate::model::privileges::Privilege;
 use crate::model::time::Millis;
 use crate::server::notifications::{
-    check_destination, destination_kind, needs_format_4, open_destination, send_test,
+    check_destination, destination_kind, open_destination, send_test,
 };
 use crate::server::secrets::vault::VaultError;
 use crate::state::State as ClusterState;
-use crate::state::format::Rule;
 use crate::state::notifications::{NotificationChange, ReceiverQueue};
 use crate::view::Page;
 use crate::view::notification::{
@@ -153,13 +152,6 @@ async fn seal(
         return Err(Problem::too_large(format!("destination must have at most {max} bytes")));
     }
     let state = context.newest().await?.state;
-    if needs_format_4(destination) && !state.has(Rule::ReceiverOptions) {
-        return Err(Problem::conflict(format!(
-            "PagerDuty, headers, templates and console_url need format {}; upgrade every server \
-             to this release (see `orch server ls -o wide`), then try again",
-            Rule::ReceiverOptions.format()
-        )));
-    }
     if let Some(known) = state.notifications().queue(id)
         && state.secrets().keys().contains(&known.receiver.sealed_by())
         && open_destination(&context.vault, &known.receiver)

@@ -12,16 +12,16 @@ use crate::control::{Caller, Context};
 use crate::images::can_ask_registry;
 use crate::limits::{IMAGE_QUERY_NODES_MAX, IMAGE_QUERY_TIMEOUT_MS};
 use crate::model::access::{Kind, Permission, Verb};
-use crate::model::capability::Capability;
 use crate::model::image::{
     Image, ImageChoice, ImageLookup, ImageQuery, ImageRef, ResolveOptions, names_registry,
 };
+use crate::model::image_content::push_command;
 use crate::model::job::{JobSpec, PullPolicy, TaskSpec};
 use crate::model::name::{NodeName, ProjectName};
 use crate::model::node::{Node, NodeState};
 use crate::model::policy::images;
 use crate::planner::scheduler::refusal_when_empty;
-use crate::query::image_differences::{copy_remedy, difference_warning, missing_warning};
+use crate::query::image_differences::{difference_warning, missing_warning};
 use crate::rpc::AgentErrorCode;
 use crate::server::{AgentCallError, expected_image, look_up_image};
 use crate::state::State;
@@ -152,12 +152,7 @@ fn unplaced_tasks(state: &State, spec: &JobSpec, job: usize) -> Vec<TaskNodes> {
 }
 
 /// Adds the images of the nodes to the plans, and the warnings about them.
-pub(super) async fn add_to(
-    context: &Context,
-    tasks: Vec<TaskNodes>,
-    can_push: bool,
-    plans: &mut [JobPlan],
-) {
+pub(super) async fn add_to(context: &Context, tasks: Vec<TaskNodes>, plans: &mut [JobPlan]) {
     let queries = NodeQueries {
         context,
         permits: Semaphore::new(CONCURRENT_QUERIES),
@@ -167,8 +162,8 @@ pub(super) async fn add_to(
     let answers = join_all(pending).await;
     for (task, images) in tasks.iter().zip(answers) {
         let Some(plan) = plans.get_mut(task.job) else { continue };
-        // As with a server that lists no images, the command line decides.
-        if !task.nodes.iter().any(|(node, _)| node.can(Capability::InspectsImages)) {
+        // Without a node to ask, the command line decides.
+        if task.nodes.is_empty() {
             continue;
         }
         for row in task.rows(&images) {
@@ -180,7 +175,7 @@ pub(super) async fn add_to(
         if !task.is_placed {
             continue;
         }
-        for warning in task.warnings(&images, can_push) {
+        for warning in task.warnings(&images) {
             if !plan.warnings.contains(&warning) {
                 plan.warnings.push(warning);
             }
@@ -204,8 +199,6 @@ impl NodeQueries<'_> {
             && task.may_ask_registry
             && !is_public(task.name(), task.was_pulled, &images)
             && can_ask_registry(&task.nodes[index].0)
-            // Older agents pull the image if they get no digest.
-            && task.nodes[index].0.can(Capability::LoadsImages)
         {
             let remote = self.ask_registry(&task.nodes[index].0, &task.task).await;
             for image in &mut images {
@@ -233,9 +226,6 @@ impl NodeQueries<'_> {
         }
         if index == IMAGE_QUERY_NODES_MAX {
             return NodeImage::Unknown(format!("only {IMAGE_QUERY_NODES_MAX} nodes are asked"));
-        }
-        if !node.can(Capability::InspectsImages) {
-            return NodeImage::Unknown("its agent is too old".into());
         }
         if node.state != NodeState::Ready {
             return NodeImage::Unknown(format!("the node is {}", node.state.as_str()));
@@ -338,8 +328,8 @@ impl TaskNodes {
         rows
     }
 
-    fn warnings(&self, images: &[NodeImage], can_push: bool) -> Vec<String> {
-        let remedy = copy_remedy(can_push, &self.project, self.name());
+    fn warnings(&self, images: &[NodeImage]) -> Vec<String> {
+        let remedy = push_command(&self.project, self.name());
         let mut found = Vec::new();
         let mut absent = Vec::new();
         let mut missing: BTreeMap<&str, Vec<_>> = BTreeMap::new();

@@ -12,7 +12,7 @@ use crate::model::name::JobId;
 use crate::model::release::{RemovalCause, RemovalStatus};
 use crate::query::volumes::unused_data;
 use crate::state::{Reply, State};
-use crate::submit::{JobSubmission, ReleaseObstacle};
+use crate::submit::JobSubmission;
 use crate::view::plan::JobPlan;
 use crate::view::release::{PlannedRemoval, ReleasePlan};
 use crate::withdrawals;
@@ -29,11 +29,11 @@ impl DryRun {
         if submission.is_release() {
             let original = self.state.clone();
             match self.plan_release(submission, images, &original)? {
-                Ok(jobs) => {
+                Some(jobs) => {
                     let removals = leaving.iter().map(|id| self.planned_removal(id)).collect();
                     return Ok(ReleasePlan { jobs, removals });
                 }
-                Err(obstacle) => warning = submission.without_release(obstacle)?,
+                None => warning = Some(submission.without_release()?),
             }
             self.state = original;
         }
@@ -45,27 +45,27 @@ impl DryRun {
         Ok(ReleasePlan { jobs, removals: leaving.iter().map(at_once).collect() })
     }
 
+    /// None if the jobs are too many or too large for a release.
     fn plan_release(
         &mut self,
         submission: &JobSubmission,
         images: &[ImageChanges],
         original: &State,
-    ) -> Result<Result<Vec<JobPlan>, ReleaseObstacle>, Problem> {
+    ) -> Result<Option<Vec<JobPlan>>, Problem> {
         let file = &submission.jobs;
         let stored = |(spec, images): (&JobSpec, &ImageChanges)| {
-            Arc::new(original.stored_job(images.applied_to(spec.clone())))
+            let mut spec = images.applied_to(spec.clone());
+            original.translate_disk(&mut spec);
+            Arc::new(spec)
         };
         let specs = Vec::from_iter(file.iter().zip(images).map(stored));
-        let command = match submission.release_command(original, specs.clone(), "") {
-            Ok(command) => command,
-            Err(obstacle) => return Ok(Err(obstacle)),
-        };
+        let Some(command) = submission.release_command(specs.clone(), "") else { return Ok(None) };
         let mut said = Vec::new();
         for spec in &specs {
             said.push([self.file_warnings(spec, file), self.allow_scans(spec)?].concat());
         }
         let Reply::Release(reply) = self.apply(command)? else {
-            return Ok(Err(ReleaseObstacle::TooLarge));
+            return Ok(None);
         };
         if let Some(first) = said.first_mut() {
             first.extend(withdrawals::warnings(&self.caller, &reply.withdrawn));
@@ -85,7 +85,7 @@ impl DryRun {
             plan.warnings.extend(images[index].warnings.clone());
             plans.insert(index, plan);
         }
-        Ok(Ok(plans.into_values().collect()))
+        Ok(Some(plans.into_values().collect()))
     }
 
     fn planned_removal(&self, id: &JobId) -> PlannedRemoval {

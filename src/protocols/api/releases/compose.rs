@@ -65,7 +65,7 @@ fn translate(file: ReleaseFile) -> Result<Option<Application>, Problem> {
 
 /// Keeps the host paths that `orch run` has found to be files from becoming directories. They have
 /// `bind.file`, or the path itself as `create_host_path`.
-pub(crate) fn keep_guards(job: &mut JobSpec, stored: &JobSpec) {
+fn keep_guards(job: &mut JobSpec, stored: &JobSpec) {
     let stored_options = |source: &VolumeSource| {
         stored.tasks.iter().find_map(|task| {
             let mount = task.volumes.iter().find(|mount| mount.source == *source)?;

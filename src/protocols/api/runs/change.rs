@@ -26,7 +26,6 @@ use crate::model::schedule::RunTime;
 use crate::model::workflow::{GateCondition, StepAction, StepCache};
 use crate::query::passwords::{may_see, redactor_for};
 use crate::query::run;
-use crate::state::format::Rule;
 use crate::state::runs::{RunChange, RunSelection, RunVerb, add_time};
 use crate::state::{Command, Reply};
 
@@ -88,14 +87,12 @@ pub(crate) async fn start_run(
     caller.needs_on(CONTROL, Some(&job.project), Some(job.name.as_str()))?;
     let mut trigger = BTreeMap::from([("kind".to_owned(), "hand".into())]);
     let state = context.newest().await?.state;
-    if ask.no_cache && state.has(Rule::StepCache) {
+    if ask.no_cache {
         trigger.insert(StepCache::BYPASS.to_owned(), Value::Bool(true));
     }
-    if state.has(Rule::RunTimes) {
-        let workflow = state.job(&job).and_then(|job| job.spec().workflow.as_ref());
-        if let Some((.., schedule)) = workflow.and_then(|workflow| workflow.schedules().next()) {
-            add_time(&mut trigger, RunTime::in_zone(context.clock.now(), &schedule.zone));
-        }
+    let workflow = state.job(&job).and_then(|job| job.spec().workflow.as_ref());
+    if let Some((.., schedule)) = workflow.and_then(|workflow| workflow.schedules().next()) {
+        add_time(&mut trigger, RunTime::in_zone(context.clock.now(), &schedule.zone));
     }
     let inputs = context.work.parse(bytes, move || values(ask.inputs)).await??;
     let row = start(&context, &caller, key, job, inputs, trigger, caller.name().to_owned()).await?;
@@ -120,10 +117,7 @@ pub(crate) async fn control_runs(
         "pause" | "resume" if ask.now => {
             return Err(Problem::invalid("now: applies to cancel only; remove it").into());
         }
-        // Format 2 has no cleanup.
-        "cancel" if ask.now && context.newest().await?.state.has(Rule::CleanupSteps) => {
-            RunVerb::CancelNow
-        }
+        "cancel" if ask.now => RunVerb::CancelNow,
         "pause" => RunVerb::Pause,
         "resume" => RunVerb::Resume,
         "cancel" => RunVerb::Cancel,

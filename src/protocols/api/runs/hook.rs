@@ -25,7 +25,6 @@ use crate::model::schedule::RunTime;
 use crate::model::work::{MILLISECOND, WorkMeter};
 use crate::model::workflow::Trigger;
 use crate::state::Command;
-use crate::state::format::Rule;
 use crate::state::runs::{HookSecret, RunChange, add_time};
 use crate::view::reason::Render;
 
@@ -136,9 +135,7 @@ pub(crate) async fn call_hook(
         return Err(Problem::new(StatusCode::CONFLICT, "conflict", detail).into());
     };
     let mut trigger_values = BTreeMap::from([("kind".to_owned(), Value::from("webhook"))]);
-    if view.state.has(Rule::RunTimes) {
-        add_time(&mut trigger_values, RunTime::utc(context.clock.now()));
-    }
+    add_time(&mut trigger_values, RunTime::utc(context.clock.now()));
     let details = trigger_values.clone();
     let inputs = context.work.parse(body.len(), move || inputs(&trigger, details, &body)).await??;
     let skipped = || RunSkipped {

@@ -1,7 +1,5 @@
 //! Jobs that are submitted apart from their migration, and so may start on its earlier success.
 
-use std::collections::BTreeSet;
-
 use crate::control::Caller;
 use crate::model::dependency::{Dependency, DependencyCondition};
 use crate::model::job::{JobKind, JobSpec};
@@ -23,27 +21,6 @@ fn is_migration(needed: &Dependency) -> bool {
 
 fn is_in(file: &[JobSpec], id: &JobId) -> bool {
     file.iter().any(|job| job.project == id.project && job.name == id.name)
-}
-
-/// Whether a job of `file` waits, directly or through others, for a migration that is not in it.
-pub(super) fn needs_other_file(state: &State, file: &[JobSpec]) -> bool {
-    let own: BTreeSet<JobId> = file.iter().map(JobSpec::id).collect();
-    let mut seen = BTreeSet::new();
-    let mut open = Vec::from_iter(file.iter().flat_map(|job| &job.depends_on));
-    while let Some(needed) = open.pop() {
-        if own.contains(&needed.job) {
-            continue;
-        }
-        if is_migration(needed) {
-            return true;
-        }
-        if let Some(job) = state.job(&needed.job)
-            && seen.insert(&needed.job)
-        {
-            open.extend(&job.spec().depends_on);
-        }
-    }
-    false
 }
 
 /// Whether it is a batch job that others need.

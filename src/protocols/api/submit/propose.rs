@@ -11,7 +11,6 @@ use crate::model::dependency::topological_ranks;
 use crate::model::job::JobSpec;
 use crate::model::name::JobId;
 use crate::model::release::ReleaseId;
-use crate::state::format::Rule;
 use crate::state::releases::{ReleaseChange, ReleaseReply, ReleaseSubmission};
 use crate::state::{Command, Reply, Stamp, State, codec};
 use crate::view::release::SubmittedRelease;
@@ -20,57 +19,30 @@ use crate::withdrawals;
 /// Bytes in a log entry for the key, the caller and the trace of a request.
 const ENVELOPE_BYTES: usize = 8 << 10;
 
-/// Why jobs can't be submitted as a release.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ReleaseObstacle {
-    OldFormat,
-    TooLarge,
-}
-
 impl JobSubmission {
-    /// The command that submits `specs`, its jobs, as a release.
-    pub(crate) fn release_command(
-        &self,
-        state: &State,
-        specs: Vec<Arc<JobSpec>>,
-        by: &str,
-    ) -> Result<Command, ReleaseObstacle> {
-        if !state.has(Rule::JobReleases) {
-            return Err(ReleaseObstacle::OldFormat);
-        }
+    /// The command that submits `specs`, its jobs, as a release; none if it is too large.
+    pub(crate) fn release_command(&self, specs: Vec<Arc<JobSpec>>, by: &str) -> Option<Command> {
         let removes = self.removes.iter().cloned().collect();
         let submission = ReleaseSubmission { specs, removes, atomic: self.atomic, by: by.into() };
         let command = Command::from(ReleaseChange::Submit(submission));
-        match codec::to_bytes(&command) {
-            Ok(bytes) if bytes.len() + ENVELOPE_BYTES <= REQUEST_BYTES_MAX => Ok(command),
-            _ => Err(ReleaseObstacle::TooLarge),
-        }
+        let bytes = codec::to_bytes(&command).ok()?;
+        (bytes.len() + ENVELOPE_BYTES <= REQUEST_BYTES_MAX).then_some(command)
     }
 
-    /// The warning for submitting its jobs one by one, if that needs one.
+    /// The warning for submitting its jobs one by one, since they are too large for a release.
     ///
     /// # Errors
     /// It is atomic.
-    pub(crate) fn without_release(
-        &self,
-        obstacle: ReleaseObstacle,
-    ) -> Result<Option<String>, Problem> {
-        match (obstacle, self.atomic) {
-            (ReleaseObstacle::OldFormat, true) => Err(Problem::conflict(
-                "an atomic release needs all servers to be upgraded (see: orch server ls); until \
-                 then, run it without atomic; nothing was changed",
-            )),
-            (ReleaseObstacle::TooLarge, true) => Err(Problem::invalid(
+    pub(crate) fn without_release(&self) -> Result<String, Problem> {
+        if self.atomic {
+            return Err(Problem::invalid(
                 "these jobs are too many or too large for an atomic release; split them, or run \
                  them without atomic; nothing was changed",
-            )),
-            (ReleaseObstacle::OldFormat, false) => Ok(None),
-            (ReleaseObstacle::TooLarge, false) => Ok(Some(
-                "these jobs are too many or too large for a release: they are submitted one by \
-                 one, jobs that leave stop at once, and there is no undo; split them to get releases"
-                    .to_owned(),
-            )),
+            ));
         }
+        Ok("these jobs are too many or too large for a release: they are submitted one by one, \
+            jobs that leave stop at once, and there is no undo; split them to get releases"
+            .to_owned())
     }
 
     /// The jobs that leave, and are not stopped yet.
@@ -129,24 +101,20 @@ impl JobProposal<'_> {
         let submission = self.submission.clone();
         let specs = self.specs();
         let by = self.caller.name().to_owned();
-        let known = state.clone();
-        let encode = move || submission.release_command(&known, specs, &by);
-        let obstacle = match self.context.work.parse(self.submission.bytes, encode).await? {
-            Ok(command) => {
-                let key = self.key.clone();
-                let proposed = self.context.propose_jobs(self.caller, key, command, self.admitted);
-                match proposed.await?.reply {
-                    Reply::Release(reply) => return Ok(self.released(*reply, state).await),
-                    Reply::ReleaseTooLarge => ReleaseObstacle::TooLarge,
-                    _ => return Err(unexpected_reply()),
-                }
+        let encode = move || submission.release_command(specs, &by);
+        if let Some(command) = self.context.work.parse(self.submission.bytes, encode).await? {
+            let key = self.key.clone();
+            let proposed = self.context.propose_jobs(self.caller, key, command, self.admitted);
+            match proposed.await?.reply {
+                Reply::Release(reply) => return Ok(self.released(*reply, state).await),
+                Reply::ReleaseTooLarge => {}
+                _ => return Err(unexpected_reply()),
             }
-            Err(obstacle) => obstacle,
-        };
-        let warning = self.submission.without_release(obstacle)?;
+        }
+        let warning = self.submission.without_release()?;
         let leaving = self.rehearse().await?;
         let mut proposed = self.one_by_one(&leaving).await?;
-        proposed.warnings.extend(warning);
+        proposed.warnings.push(warning);
         Ok(proposed)
     }
 

@@ -227,8 +227,7 @@ mod tests {
     fn has_warning(changes: &[TopicChange], viewer: &str, text: &str) -> bool {
         let mut state = State::default();
         let changes = changes.iter().cloned().map(Command::from);
-        let commands = std::iter::once(Command::RaiseFormat { format: 4 }).chain(changes);
-        for (index, command) in (1..).zip(commands) {
+        for (index, command) in (1..).zip(changes) {
             state.apply(Stamp { index, at: NOW }, &command.into()).reply.unwrap();
         }
         let scope = ProjectScope::Only([project(viewer)].into());

@@ -19,8 +19,7 @@ pub(super) struct ReservationGuard {
 }
 
 impl ReservationGuard {
-    /// Reserves a layer, and waits for the writes that are ahead. None if the cluster's format has no
-    /// reservations, or there are too many.
+    /// Reserves a layer, and waits for the writes that are ahead. None if there are too many.
     pub(super) async fn wait(context: &Context, layer: &Layer) -> Result<Option<Self>, Problem> {
         let own = Self { id: context.consensus.env().clock.random(), context: context.clone() };
         let reserve = Command::ReserveLayer { id: own.id, layer: layer.clone() };

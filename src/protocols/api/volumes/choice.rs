@@ -24,7 +24,6 @@ use crate::query::volumes::choice as query;
 use crate::rpc::v1::EngineVolume;
 use crate::server::lost_move_of;
 use crate::state::State as ClusterState;
-use crate::state::format::Rule;
 use crate::state::volumes::{CopyChoice, VolumeChange, job_in_words};
 use crate::view::query::WriteHeaders;
 use crate::view::volume_choice::{ComparedCopy, UseVolume, VolumeChoice};
@@ -63,13 +62,6 @@ pub(crate) async fn use_volume(
     let project = crate::control::project(query.project.as_deref())?;
     let catalog = VolumeCatalog::read(&context).await?;
     let state = &catalog.state;
-    if !state.has(Rule::ChosenCopies) {
-        return Err(Problem::conflict(format!(
-            "choosing a copy needs format {}; upgrade all servers, see: orch help upgrade",
-            Rule::ChosenCopies.format()
-        ))
-        .into());
-    }
     let node = node_named(state, &request.node)?;
     let listed = on_node(&context, node, "", false).await?;
     let own = listed.iter().filter(|one| {

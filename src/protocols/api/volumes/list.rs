@@ -10,14 +10,12 @@ use tokio::sync::Semaphore;
 
 use super::catalog::{VolumeCatalog, base_name, copy_of};
 use crate::api::{files, page};
-use crate::control::agents::require_capability;
 use crate::control::{Caller, Context, Problem, blocking};
 use crate::http::extract::{ListScope, Params};
 use crate::http::reply::ProblemResponse;
 use crate::http::routes::{Route, route};
 use crate::limits::NODE_VOLUMES_MAX;
 use crate::model::access::{Kind as AccessKind, Permission, Verb};
-use crate::model::capability::Capability;
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::node::{Node, NodeState};
 use crate::query::volumes::history::{HistoryReader, add_history, former_copies};
@@ -52,7 +50,7 @@ pub(super) fn known_node(state: &ClusterState, name: &str) -> Result<NodeName, P
 
 /// Whether its agent can list any volumes.
 fn has_volumes(node: &Node) -> bool {
-    node.has_engine() || (node.can(Capability::ChecksVolumes) && !node.is_simulated())
+    node.has_engine() || !node.is_simulated()
 }
 
 /// Refuses a node whose agent can't take a request for the volume of a process, or of a container.
@@ -60,16 +58,13 @@ pub(super) fn check_agent(node: &Node, is_process: bool) -> Result<(), Problem> 
     let name = &node.name;
     let why = match is_process {
         _ if node.state == NodeState::Lost => Some("is lost"),
-        true if !node.can(Capability::ChecksVolumes) => {
-            Some("needs a newer agent for the volumes of processes")
-        }
         false if !node.has_engine() => Some("has no Docker engine"),
         _ => None,
     };
     if let Some(why) = why {
         return Err(Problem::conflict(format!("node {name} {why}; see: orch node status {name}")));
     }
-    require_capability(node, Capability::ListsVolumes, "orch volume")
+    Ok(())
 }
 
 /// Opens a session, and returns it with its first frame.
@@ -96,7 +91,7 @@ pub(super) async fn on_node(
     sizes: bool,
 ) -> Result<Vec<EngineVolume>, Problem> {
     let _permit = IN_FLIGHT.acquire().await;
-    let process = !node.has_engine() && node.can(Capability::ChecksVolumes);
+    let process = !node.has_engine();
     let request =
         VolumeRequest { name: name.to_owned(), sizes, process, ..VolumeRequest::default() };
     let answer = tokio::time::timeout(RESPONSE_TIMEOUT, open(context, node, request)).await;
@@ -185,9 +180,6 @@ pub(crate) async fn list_volumes(
         let rows = found.into_iter().filter_map(|(volume, node, is_absent)| {
             let project =
                 catalog.project_of(&volume, &caller).filter(|it| wanted(&volume.name, it))?;
-            // An older agent does not list the volumes of processes.
-            let is_absent = is_absent
-                && (!volume.process || catalog.state.node(&node)?.can(Capability::ChecksVolumes));
             let (id, copy) = copy_of(&volume, &node);
             let known = state.volumes().get(&id).and_then(|one| one.copies.get(&copy));
             if is_absent && known.is_some_and(|known| known.twin_removed_at.is_some()) {

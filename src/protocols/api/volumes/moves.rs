@@ -12,7 +12,7 @@ use crate::http::extract::{IdempotencyKey, JsonBody, ListScope, Params, PathPara
 use crate::http::reply::{Indexed, ProblemResponse};
 use crate::http::routes::{Route, route};
 use crate::model::access::{Kind, Permission, Verb};
-use crate::model::name::{JobId, NodeName, ProjectName};
+use crate::model::name::{JobId, ProjectName};
 use crate::model::node::Node;
 use crate::model::resources::ByteSize;
 use crate::model::validate::is_volume_name;
@@ -23,7 +23,6 @@ use crate::planner::volume_moves::{check_fit, surveyed_volumes};
 use crate::query::volumes::anonymous::unmoved_volumes;
 use crate::query::volumes::moves as query;
 use crate::server::{MoveInspection, inspect_move, move_image_warnings, survey_node};
-use crate::state::format::Rule;
 use crate::state::volumes::MoveChange;
 use crate::state::{Reply, State as ClusterState};
 use crate::view::query::WriteHeaders;
@@ -50,16 +49,6 @@ fn parse_bandwidth(text: &str) -> Result<u64, Problem> {
         )));
     }
     Ok(size.0)
-}
-
-fn require_records(state: &ClusterState) -> Result<(), Problem> {
-    if state.has(Rule::VolumeRecords) {
-        return Ok(());
-    }
-    Err(Problem::conflict(format!(
-        "moving volumes needs format {}; upgrade all servers, see: orch help upgrade",
-        Rule::VolumeRecords.format()
-    )))
 }
 
 fn plan_of(
@@ -134,7 +123,6 @@ pub(crate) async fn move_volume(
     let bandwidth = request.bandwidth.as_deref().map(parse_bandwidth).transpose()?;
     let catalog = VolumeCatalog::read(&context).await?;
     let state = &catalog.state;
-    require_records(state)?;
     let from = node_named(state, &request.from)?.name.clone();
     let to = node_named(state, &request.to)?.name.clone();
     let is_process = own_records(&catalog, &caller, &project, &from, &name)
@@ -148,8 +136,7 @@ pub(crate) async fn move_volume(
         replica = Some(found.ok_or_else(missing)?);
     }
     let volume = VolumeId { name, is_process: is_process == Some(true) };
-    // In an older format, each move overwrites.
-    let overwrite = request.overwrite && state.has(Rule::StagedCopies);
+    let overwrite = request.overwrite;
     let order =
         MoveOrder { project, volume, from, to, bandwidth, is_for_drain: false, overwrite, replica };
     let same = state.volumes().moves().find(|one| {
@@ -250,7 +237,6 @@ pub(crate) async fn plan_drain(
 ) -> Result<Json<Vec<DrainVolume>>, ProblemResponse> {
     let _slot = context.stream_slot(&caller)?;
     let state = context.newest().await?.state;
-    require_records(&state)?;
     let node = node_named(&state, &name)?;
     let survey = if move_volumes { Some(survey_now(&context, &state, node).await?) } else { None };
     let surveyed = survey.as_ref().map_or(&[][..], |survey| &survey.volumes);
@@ -290,22 +276,4 @@ async fn survey_now(
     let survey = survey_node(context, state, &node.name, since).await;
     survey
         .map_err(|error| Problem::conflict(format!("{error}; see: orch node status {}", node.name)))
-}
-
-/// Refuses a drain that moves volumes if it would leave anonymous ones behind, in a cluster whose
-/// format can't keep their replicas on the node.
-pub(crate) async fn check_drain(context: &Context, name: &NodeName) -> Result<(), Problem> {
-    let state = context.newest().await?.state;
-    let is_needed = state.has(Rule::VolumeRecords) && !state.has(Rule::AnonymousMoves);
-    let node = match state.node(name) {
-        Some(node) if is_needed => node,
-        _ => return Ok(()),
-    };
-    let survey = survey_now(context, &state, node).await?;
-    let anonymous = surveyed_volumes(&state, node, true, &survey.volumes)
-        .filter(|one| one.replica.is_some())
-        .map(|one| query::drain_volume(&state, name, &one));
-    let mut rows = anonymous.chain(unmoved_volumes(&state, node, &survey));
-    let refusal = rows.find(|row| row.to.is_none());
-    refusal.map_or(Ok(()), |row| Err(Problem::conflict(row.message)))
 }

@@ -30,7 +30,6 @@ use crate::query::volumes::recovery::view;
 use crate::rpc::backup::{LossQuery, WorkerTask};
 use crate::server::backups::{BackupRepository, BackupRepositoryError};
 use crate::server::free_volume_bytes;
-use crate::state::format::Rule;
 use crate::state::volumes::{AnonymousMount, OperationChange};
 use crate::state::{Reply, State as ClusterState};
 use crate::view::volume_move::MoveProject;
@@ -70,13 +69,6 @@ fn scope_of(
     let project = crate::control::project(query.project.as_deref())?;
     let only = if request.all_projects { None } else { Some(&project) };
     check_restore(caller, only)?;
-    if !state.has(Rule::VolumeOperations) {
-        return Err(Problem::conflict(format!(
-            "recovering volumes needs format {}; upgrade all servers, or restore each with: orch \
-             backup restore",
-            Rule::VolumeOperations.format()
-        )));
-    }
     let mut job = None;
     if let Some(name) = &request.job {
         let id = name.parse().ok().map(|name| JobId { project: project.clone(), name });

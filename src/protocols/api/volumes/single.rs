@@ -16,7 +16,6 @@ use crate::http::extract::{IdempotencyKey, Params, PathParam};
 use crate::http::reply::ProblemResponse;
 use crate::http::routes::{Route, route};
 use crate::model::access::{Kind, Permission, Verb};
-use crate::model::backup::CopyBackup;
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::node::Node;
 use crate::model::ownership::{ClusterName, NameKind};
@@ -25,8 +24,6 @@ use crate::model::volume::{VolumeId, remedies};
 use crate::model::volume_move::{InactiveStatus, StagedOutcome};
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::{EngineVolume, VolumeAction, VolumeRequest};
-use crate::server::found_volume;
-use crate::state::format::Rule;
 use crate::state::volumes::{
     AnonymousMount, CopyCondition, CopyId, OperationKind, OperationOrder, OperationVolume,
     VolumeChange,
@@ -253,13 +250,9 @@ impl VolumeTarget {
                 self.volume.name
             ));
         }
-        let until = if state.has(Rule::VolumeRecords) {
-            "their constraints say otherwise"
-        } else {
-            "they are purged"
-        };
         Some(format!(
-            "the jobs of volume {} stay with their data on {other} until {until}; see: orch help volumes",
+            "the jobs of volume {} stay with their data on {other} until their constraints say \
+             otherwise; see: orch help volumes",
             self.volume.name
         ))
     }
@@ -317,8 +310,7 @@ impl VolumeTarget {
                 replaced,
                 warning: self.placement_warning(),
             },
-            has_record: self.catalog.state.has(Rule::VolumeRecords) && self.volume.job.is_empty(),
-            is_operation: self.catalog.state.has(Rule::VolumeOperations),
+            has_record: self.volume.job.is_empty(),
             is_process: self.volume.process,
             order: self.order(kind, caller),
             node: self.node,
@@ -329,50 +321,14 @@ impl VolumeTarget {
 pub(crate) struct VolumeRestore {
     pub(crate) reply: VolumeRestored,
     pub(crate) has_record: bool,
-    /// Whether the cluster's format lets `order` enter the log before the agent is called.
-    pub(crate) is_operation: bool,
     pub(crate) is_process: bool,
     pub(crate) order: OperationOrder,
     pub(crate) node: Node,
 }
 
-impl VolumeRestore {
-    /// Records the volume that the agent has written without an operation.
-    pub(crate) async fn record(
-        self,
-        context: &Context,
-        caller: &Caller,
-        from: Option<CopyBackup>,
-    ) -> Result<VolumeRestored, Problem> {
-        if !self.has_record {
-            return Ok(self.reply);
-        }
-        let name = &self.reply.name;
-        let node = self.node.name.clone();
-        let record = async {
-            let listed = on_node(context, &self.node, name, false).await?;
-            let listed = listed.into_iter().find(|one| one.process == self.is_process);
-            let volume = found_volume(listed.ok_or_else(unexpected)?, self.order.project);
-            let change = match from {
-                Some(backup) => VolumeChange::RestoredFrom { node, volume, backup },
-                None => VolumeChange::Restored { node, volume },
-            };
-            context.propose(caller, None, change.into()).await
-        };
-        record.await.map_err(|problem| Problem {
-            detail: format!(
-                "volume {name} was written, but not recorded: {}; restore it again",
-                problem.detail
-            ),
-            ..problem
-        })?;
-        Ok(self.reply)
-    }
-}
-
 /// Removes a volume that is not in use, and the ended containers that still mount it; or the record
 /// of one that is gone. If a job would miss it in its next run, the header `Orch-Warning` says so.
-/// From format 5 on, the removal is an operation, which continues without its client.
+/// The removal is an operation, which continues without its client.
 #[utoipa::path(
     delete, path = "/v1/volumes/{name}", tag = "volumes",
     params(("name" = String, Path, description = "The volume's name in the engine"), RemoveVolume),
@@ -433,25 +389,19 @@ pub(crate) async fn remove_volume(
         }
     }
     if let Some(target) = target {
-        if target.catalog.state.has(Rule::VolumeOperations) {
-            let order = target.order(OperationKind::Removal, &caller);
-            let operation = StartedOperation::start(&context, &caller, order).await?;
-            if query.detach {
-                let row: OperationRow = operation.row().await?;
-                return Ok((StatusCode::ACCEPTED, headers, Json(row)).into_response());
-            }
-            operation.ended().await?.outcome()?;
-            return Ok((StatusCode::NO_CONTENT, headers).into_response());
+        let order = target.order(OperationKind::Removal, &caller);
+        let operation = StartedOperation::start(&context, &caller, order).await?;
+        if query.detach {
+            let row: OperationRow = operation.row().await?;
+            return Ok((StatusCode::ACCEPTED, headers, Json(row)).into_response());
         }
-        let request = target.request(VolumeAction::Remove);
-        let (_, Frame::Exit(_)) = open(&context, &target.node, request).await? else {
-            return Err(unexpected().into());
-        };
+        operation.ended().await?.outcome()?;
+        return Ok((StatusCode::NO_CONTENT, headers).into_response());
     }
     if waiting.is_none() {
         let named = id.copy(copy.number);
         let is_inactive = catalog.state.volumes().inactive_copy(&node, &named).is_some();
-        if is_inactive || (catalog.state.has(Rule::VolumeRecords) && volume.job.is_empty()) {
+        if is_inactive || volume.job.is_empty() {
             context.propose(&caller, None, VolumeChange::Removed { id, copy }.into()).await?;
         }
         if !is_inactive && let Some(change) = anonymous_removal(&catalog, &volume, &node) {
@@ -597,7 +547,7 @@ pub(crate) async fn save_volume(
 }
 
 /// Creates a volume from a saved archive, or replaces one that is not in use. A truncated or corrupt
-/// archive changes nothing. From format 5 on, its jobs wait meanwhile. Needs `write:job` too.
+/// archive changes nothing. Its jobs wait meanwhile. Needs `write:job` too.
 #[utoipa::path(
     put, path = "/v1/volumes/{name}/archive", tag = "volumes",
     params(("name" = String, Path, description = "The volume's name in the engine, or in a job's file"), RestoreVolume),
@@ -623,24 +573,16 @@ pub(crate) async fn restore_volume(
     .await?;
     let request = target.request(VolumeAction::Restore);
     let restore = target.into_restore(OperationKind::Upload, &caller)?;
-    if restore.is_operation {
-        if !query.dry_run {
-            check_agent(&restore.node, restore.is_process)?;
-            upload::run(&context, &caller, restore.order, body).await?;
-            return Ok(Json(with_disk_warning(&context, &restore.node, restore.reply).await));
-        }
-        let orders = std::slice::from_ref(&restore.order);
-        context.newest().await?.state.check_operations(orders).map_err(Problem::from)?;
+    if !query.dry_run {
+        check_agent(&restore.node, restore.is_process)?;
+        upload::run(&context, &caller, restore.order, body).await?;
+        return Ok(Json(with_disk_warning(&context, &restore.node, restore.reply).await));
     }
+    let orders = std::slice::from_ref(&restore.order);
+    context.newest().await?.state.check_operations(orders).map_err(Problem::from)?;
     let opened = open(&context, &restore.node, request).await?;
-    let (session, Frame::Opened(_)) = opened else { return Err(unexpected().into()) };
-    if query.dry_run {
-        return Ok(Json(restore.reply));
-    }
-    files::upload(&context, session, body).await?;
-    let node = restore.node.clone();
-    let reply = restore.record(&context, &caller, None).await?;
-    Ok(Json(with_disk_warning(&context, &node, reply).await))
+    let (_, Frame::Opened(_)) = opened else { return Err(unexpected().into()) };
+    Ok(Json(restore.reply))
 }
 
 /// Warns of a new volume whose disks can't be checked. The agent replaces no such volume.

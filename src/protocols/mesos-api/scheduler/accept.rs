@@ -169,10 +169,10 @@ impl Scheduler {
         }
         let node =
             state.node(name).ok_or_else(|| Unavailable(format!("node {name} was removed")))?;
-        let spec = task::translate(task, &own.framework, node)
+        let mut spec = task::translate(task, &own.framework, node)
             .map_err(|error| Invalid(error.to_string()))?;
-        // The leader knows the format, for which admission would otherwise read once for each task.
-        let spec = state.stored_job(spec);
+        // The leader's state is the newest, which admission would otherwise read once for each task.
+        state.translate_disk(&mut spec);
         let spec = admission::admit_one(&self.context, caller, state, spec, MissingSecret::Refuse)
             .await
             .inspect_err(|problem| audit_denial(caller, problem))

@@ -180,7 +180,6 @@ mod tests {
         };
         let mut node = Node::example("n1").spec;
         node.resources = node.resources.times(1000);
-        apply(Command::RaiseFormat { format: 3 });
         apply(Command::RegisterNode { spec: node.clone() });
         let (id, project, info) = Default::default();
         let subscribed = apply(FrameworkChange::Subscribe { id, project, info }.into());

@@ -250,8 +250,6 @@ pub(super) fn read_consumer(
         ..default
     };
     read_start(&mut fields, &mut spec)?;
-    // So a cluster with older servers, which would ignore them, refuses these settings.
-    spec.is_jetstream = !delivery.is_empty();
     spec.metadata.extend(delivery);
     if durable.is_none() {
         spec.metadata.insert(EPHEMERAL.into(), String::new());

@@ -33,11 +33,6 @@ impl ApiError {
         Self::invalid(format!("{what}: not supported by orch; see the manual's page jetstream"))
     }
 
-    /// For what the cluster's format does not have yet.
-    pub(super) fn needs_upgrade(what: &str) -> Self {
-        Self::invalid(format!("{what}: needs a newer release; upgrade every server"))
-    }
-
     /// As the status of a message.
     pub(super) fn status(&self) -> String {
         format!("{} {}", self.code, self.description.replace(['\r', '\n'], " "))

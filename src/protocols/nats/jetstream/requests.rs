@@ -21,7 +21,6 @@ use crate::model::subject;
 use crate::model::time::Timestamp;
 use crate::model::topic::{TopicErrorKind, TopicId, TopicRight};
 use crate::state::State;
-use crate::state::format::Rule;
 use crate::state::topics::{PutMode, Subscription, Topic, TopicChange};
 
 const PAGE_ITEMS: usize = 256;
@@ -261,13 +260,6 @@ impl ApiCall<'_> {
         }
         if self.state.topics().overlapping(&id, &spec).is_some() {
             return Err(ApiError::new(400, 10065, "subjects overlap with an existing stream"));
-        }
-        if spec.metadata.contains_key(config::ALLOW_DIRECT) && !self.state.has(Rule::JetStreamRules)
-        {
-            return Err(ApiError::needs_upgrade("allow_direct"));
-        }
-        if spec.rejects_per_subject && !self.state.has(Rule::SubjectRules) {
-            return Err(ApiError::needs_upgrade("discard_new_per_subject"));
         }
         self.change(TopicChange::Put { topic: id.clone(), spec, mode }).await?;
         Ok(self.stream_info(self.topic(&id)?))

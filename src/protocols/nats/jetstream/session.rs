@@ -12,7 +12,7 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, timeout};
 
 use super::access::{authorize, consumer_ids, would_deny_pull};
-use super::error::{ApiError, ApiResult};
+use super::error::ApiResult;
 use super::pull::Pulls;
 use super::push::{FLOW_CONTROL_PREFIX, Pushes};
 use super::{config, requests, wire};
@@ -22,7 +22,6 @@ use crate::model::access::Verb;
 use crate::model::topic::{PublishAck, Settlement, TopicErrorKind, TopicId, TopicRetention};
 use crate::protocol::Message;
 use crate::server::topics::Pending;
-use crate::state::format::Rule;
 
 /// Unanswered operations after which the connection is not read.
 const OPERATIONS_IN_FLIGHT: usize = 4096;
@@ -174,15 +173,7 @@ async fn store(
     message: &Message,
 ) -> ApiResult<Pending<PublishAck>> {
     authorize(client, Verb::Publish, topic)?;
-    let read = wire::read_headers(&message.headers, stream).and_then(|content| {
-        // In the log, it would be refused together with the other messages of its batch.
-        if content.if_last_of_subject.is_some()
-            && !client.context.topics.state().has(Rule::SubjectRules)
-        {
-            return Err(ApiError::needs_upgrade(wire::LAST_OF_SUBJECT));
-        }
-        Ok(content)
-    });
+    let read = wire::read_headers(&message.headers, stream);
     let mut content = read.inspect_err(|why| {
         client.context.topics.count_refused(&client.project, topic, 1, &why.description);
     })?;

@@ -31,7 +31,6 @@ fn a_configuration_that_is_sent_back_changes_nothing() {
     assert_eq!((spec.filters[0].as_str(), spec.max_deliver), ("a", None));
     let push = json!({ "deliver_subject": "a", "deliver_group": "g", "ack_policy": "all", "flow_control": true, "idle_heartbeat": 1_000_000_000 });
     let (_, push) = read_consumer("", fields(push)).unwrap();
-    assert!(push.is_jetstream && !spec.is_jetstream, "only new settings need format 4");
     for spec in [SubscriptionSpec::default(), spec, push] {
         let written = write_consumer("c", "@shop.", &spec);
         assert_eq!(read_consumer("@shop.", fields(written)).unwrap().1, spec);

@@ -14,7 +14,7 @@ use crate::state::topics::Subscription;
 
 const ID: &str = "Nats-Msg-Id";
 const KEY: &str = "Orch-Key";
-pub(super) const LAST_OF_SUBJECT: &str = "Nats-Expected-Last-Subject-Sequence";
+const LAST_OF_SUBJECT: &str = "Nats-Expected-Last-Subject-Sequence";
 /// Prefixes of headers that ask the server for something that orch does not do.
 const UNSUPPORTED: [&str; 6] =
     ["Nats-Expected-", "Nats-Rollup", "Nats-TTL", "Nats-Batch-", "Nats-Schedule", "Nats-Incr"];

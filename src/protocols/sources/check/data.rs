@@ -15,7 +15,6 @@ use crate::model::source::{ItemKey, short_commit};
 use crate::query::volumes::unused_data;
 use crate::repository::CommitContents;
 use crate::state::State;
-use crate::state::format::Rule;
 use crate::state::sources::{ItemContent, WriteAction};
 
 impl CommitTrial {
@@ -42,7 +41,7 @@ impl CommitTrial {
         let is_accepted = source.request.as_ref().is_some_and(|request| request.accept_empty)
             || source.spec.preview_of.is_some()
             || source.synced() == Some(commit);
-        if !source.spec.separate || is_accepted || !before.has(Rule::AcceptedEmptyVolumes) {
+        if !source.spec.separate || is_accepted {
             return;
         }
         let mut command = self.retry_command(commit);

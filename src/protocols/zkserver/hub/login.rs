@@ -8,7 +8,6 @@ use crate::jute::reply::SaslReply;
 use crate::jute::request::{AuthPacket, SaslRequest};
 use crate::jute::{Field, Id};
 use crate::limits::{ZK_ID_BYTES_MAX, ZK_IDS_BYTES_MAX, ZK_IDS_MAX};
-use crate::state::format::Rule;
 use crate::watches::ConnId;
 use crate::zookeeper::login::{Challenge, LoginError};
 
@@ -78,14 +77,6 @@ impl Hub {
             self.close(id);
             return;
         };
-        if !self.view.state.has(Rule::ZkSasl) {
-            tracing::info!(
-                peer = %conn.peer,
-                "closed: clients can log in by SASL once all servers run this release"
-            );
-            self.close(id);
-            return;
-        }
         let step = match std::mem::take(&mut conn.login) {
             SaslState::None => {
                 let random = || self.context.clock.random();

@@ -17,7 +17,6 @@ use crate::env::Env;
 use crate::limits::ZK_HELD_BYTES_MAX;
 use crate::migrate::zookeeper::link::LiveSource;
 use crate::migrate::zookeeper::tree_builder::ReferenceCopyError;
-use crate::state::format::Rule;
 use crate::state::znodes::{TreeComparison, ZkImport};
 use crate::zookeeper::observer::ids;
 
@@ -107,16 +106,7 @@ pub(super) async fn compare(
     }
     fresh.follow_to(target).await?;
     let fresh = fresh.finish().await?;
-    // Servers of release 0.1.0 can't correct the copy.
-    let corrects = view.state.has(Rule::ZkCorrections);
-    let outcome = env.offload.run(move || {
-        if corrects {
-            import.tree.compare(&fresh.tree)
-        } else {
-            let difference = import.tree.difference(&fresh.tree);
-            TreeComparison { difference, pzxids: Vec::new() }
-        }
-    });
+    let outcome = env.offload.run(move || import.tree.compare(&fresh.tree));
     let outcome = outcome.await.map_err(ComparisonError::Thread)?;
     Ok(ComparisonResult { zxid: target, outcome })
 }

@@ -26,7 +26,6 @@ use crate::rpc::v1::admission_server::AdmissionServer;
 use crate::state::access::AccessChange;
 use crate::state::access::declared::name_in_use;
 use crate::state::access::readmission::ReadmissionRequest;
-use crate::state::format::Rule;
 use crate::state::{Command, Reply, State};
 
 /// Implements `orch.v1.Admission`.
@@ -113,12 +112,9 @@ impl AdmissionService {
     }
 
     /// Refuses to sign with an authority that was replaced: the member would stop trusting the new
-    /// one. Before [`Rule::LastCertificates`], a renewal needs no leader.
+    /// one.
     #[allow(clippy::result_large_err, reason = "tonic's type")]
     async fn check_current_authority(&self) -> Result<(), Status> {
-        if !self.consensus.views().borrow().state.has(Rule::LastCertificates) {
-            return Ok(());
-        }
         let view = self.consensus.read(Consistency::Linearizable).await;
         let view = view.map_err(|error| Status::unavailable(error.to_string()))?;
         let own = self.signer.fingerprint();
@@ -140,8 +136,7 @@ impl AdmissionService {
         let state = self.consensus.views().borrow().state.clone();
         let since = state.held_gaps(self.consensus.state_time()).span().map(|(from, _)| from);
         let chain = self.signer.sign(public_key, identity, since).map_err(invalid)?;
-        if state.has(Rule::LastCertificates)
-            && identity.member.role != MemberRole::Server
+        if identity.member.role != MemberRole::Server
             && let Some((_, expires_at)) = chain.first().and_then(validity)
         {
             let change = AccessChange::RecordCertificate {

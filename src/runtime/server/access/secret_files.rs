@@ -12,12 +12,9 @@ use crate::auth::shared_secret::SecretFileError;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
 use crate::consensus::{Consensus, ProposeError};
 use crate::state::access::AccessChange;
-use crate::state::format::Rule;
 use crate::state::{Command, Rejected};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a new cluster may take to reach its format before that is reported.
-const FORMAT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval at which the metrics drop agents and proxies that are gone.
 const PRUNE_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -50,9 +47,6 @@ impl Controller for SecretFilesController {
             if views.wait_for(|view| view.state.access().signer().is_some()).await.is_err() {
                 return Ok(());
             }
-            let raised =
-                async { views.wait_for(|view| view.state.has(Rule::DeclaredAccess)).await.is_ok() };
-            let _ = tokio::time::timeout(FORMAT_TIMEOUT, raised).await;
             let mut logged = None;
             let mut pruned = Instant::now();
             loop {

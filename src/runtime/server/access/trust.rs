@@ -276,8 +276,8 @@ impl TrustManager {
                     return Err(TrustError::OtherAuthority);
                 }
                 Err(error) => {
-                    // A new cluster needs a moment until it knows its format. A missing leader has
-                    // its own warning, and this error would ask for an upgrade.
+                    // A new cluster needs a moment until it takes writes. A missing leader has its
+                    // own warning.
                     let delay = backoff.next_delay();
                     if delay == WARNING_DELAY && consensus.leadership().borrow().leader.is_some() {
                         tracing::warn!("the cluster has no certificate authority yet: {error}");

@@ -113,7 +113,7 @@ impl AgentCall {
         }
     }
 
-    /// The next frame of work for which agents of all releases send one within this time.
+    /// The next frame of work for which agents send one within this time.
     pub async fn next_within(&mut self, limit: Duration) -> Result<Frame, AgentCallError> {
         timeout(limit, self.next_frame()).await.map_err(|_| AgentCallError::NoResponse)?
     }

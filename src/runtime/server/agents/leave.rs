@@ -65,7 +65,7 @@ fn next_command(state: &State, known: &Node, step: Step, deadline: Millis) -> Op
                 node,
                 agent_id: known.agent_id,
                 state: NodeState::Left,
-                reason: state.stored_reason(Reason::AgentStopped),
+                reason: Reason::AgentStopped,
             })
         }
         Step::Remove if !state.has_data_on(&node) => Some(Command::RemoveNode { node }),

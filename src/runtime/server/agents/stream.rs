@@ -21,7 +21,6 @@ use crate::limits::{
     REPORTS_PER_PROPOSAL_BYTES, REPORTS_PER_PROPOSAL_MAX, REPORTS_WAITING_BYTES_MAX,
 };
 use crate::model::allocation::AllocReport;
-use crate::model::capability::Capabilities;
 use crate::model::name::{AllocId, NodeName};
 use crate::model::node::{NodeSpec, NodeState};
 use crate::model::reason::Reason;
@@ -31,7 +30,6 @@ use crate::rpc::v1::from_agent;
 use crate::rpc::v1::to_agent::Message;
 use crate::rpc::{digest, v1};
 use crate::state::Command;
-use crate::state::format::Rule;
 use crate::state::query::prefetch;
 
 /// The messages for the agent, until the stream is ended with a status.
@@ -157,8 +155,6 @@ pub(crate) struct AgentReader {
     heartbeat_proposal: Option<tokio::task::JoinHandle<()>>,
     node: NodeName,
     agent_id: u64,
-    version: String,
-    capabilities: Option<Capabilities>,
     /// The term in which the agent connected. A report must never be applied after those that the
     /// agent sends to a later leader, since it would override them.
     term: u64,
@@ -184,8 +180,6 @@ impl AgentReader {
             heartbeat_proposal: None,
             node: spec.name,
             agent_id: spec.agent_id,
-            version: spec.version,
-            capabilities: spec.capabilities,
             term,
             last_heartbeat,
             out,
@@ -306,7 +300,6 @@ impl AgentReader {
                 }
                 let clock = stats.as_ref().map(|stats| stats.clock_ms).filter(|clock| *clock > 0);
                 self.inner.consensus.record_agent_clock(&self.node, clock.map(Timestamp));
-                self.record_capabilities();
                 for millis in stats.iter().flat_map(|s| &s.start_millis).take(HEARTBEAT_STARTS_MAX)
                 {
                     let seconds = f64::from(*millis) / 1000.0;
@@ -374,29 +367,11 @@ impl AgentReader {
         fault.truncate(fault.floor_char_boundary(MESSAGE_BYTES_MAX));
         let state = self.inner.consensus.views().borrow().state.clone();
         let Some(node) = state.node(&self.node) else { return };
-        if !state.has(Rule::NodeFaults)
-            || node.fault.as_ref().map_or("", |known| &known.message) == fault
-        {
+        if node.fault.as_ref().map_or("", |known| &known.message) == fault {
             return;
         }
         let fault = Some(fault).filter(|fault| !fault.is_empty());
         self.propose_unless_busy(Command::SetNodeFault { node: self.node.clone(), fault });
-    }
-
-    /// Proposes the agent's capabilities if the format was raised after its registration. Heartbeats
-    /// spread these proposals over their interval, and repeat one that fails.
-    fn record_capabilities(&mut self) {
-        let Some(capabilities) = &self.capabilities else { return };
-        let state = self.inner.consensus.views().borrow().state.clone();
-        let Some(node) = state.node(&self.node) else { return };
-        if state.has(Rule::Capabilities) && node.awaits_capabilities(&self.version) {
-            let command = Command::SetNodeCapabilities {
-                node: self.node.clone(),
-                version: self.version.clone(),
-                capabilities: capabilities.clone(),
-            };
-            self.propose_unless_busy(command);
-        }
     }
 
     /// Proposes a command in the background, unless that of an earlier heartbeat is in flight.
@@ -411,17 +386,7 @@ impl AgentReader {
         }));
     }
 
-    fn propose(&self, mut proposal: ReportBatch) -> InFlight {
-        let format = self.inner.consensus.views().borrow().state.format();
-        if !Rule::SingleWriters.applies_at(format) {
-            proposal.reports.iter_mut().for_each(AllocReport::reduce_to_format_4);
-        }
-        if !Rule::ReportKinds.applies_at(format) {
-            proposal.reports.iter_mut().for_each(AllocReport::reduce_to_format_3);
-        }
-        if !Rule::TaskDetails.applies_at(format) {
-            proposal.reports.iter_mut().for_each(AllocReport::reduce_to_format_2);
-        }
+    fn propose(&self, proposal: ReportBatch) -> InFlight {
         let ReportBatch { reports, ack } = proposal;
         let (reply, answer) = oneshot::channel();
         let node = self.node.clone();
@@ -441,7 +406,7 @@ impl AgentReader {
             node: self.node.clone(),
             agent_id: self.agent_id,
             state: NodeState::Left,
-            reason: self.inner.consensus.views().borrow().state.stored_reason(Reason::AgentStopped),
+            reason: Reason::AgentStopped,
         };
         match self.inner.consensus.propose_one_in_term(self.term, command.into()).await {
             Ok(_) => Status::ok("goodbye"),

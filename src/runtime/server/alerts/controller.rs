@@ -23,7 +23,6 @@ use crate::model::alert::{
 use crate::model::name::ProjectName;
 use crate::model::time::{Millis, Timestamp};
 use crate::state::alerts::AlertChange;
-use crate::state::format::Rule;
 use crate::state::{Command, State};
 
 /// The time between two evaluations of a built-in rule.
@@ -93,9 +92,6 @@ impl AlertController {
             sleep(BUILTIN_INTERVAL).await;
             let state = self.state();
             let now = self.consensus.state_time();
-            if !state.has(Rule::Alerts) {
-                continue;
-            }
             let table = state.alerts();
             let is_on = table.switch(None, id).unwrap_or(rule.on_by_default)
                 || table.is_enabled_anywhere(id);
@@ -178,7 +174,6 @@ fn builtin_changes(
 mod tests {
     use super::*;
     use crate::state::Stamp;
-    use crate::state::format::FORMAT;
 
     #[test]
     fn a_pending_alert_on_the_copies_of_an_image_follows_its_text() {
@@ -188,7 +183,6 @@ mod tests {
             let stamp = Stamp { index: state.stamp().index + 1, at: Timestamp(0) };
             state.apply(stamp, &command.into()).reply.unwrap();
         };
-        apply(&mut state, Command::RaiseFormat { format: FORMAT });
         for summary in ["on only one server", "on no server"] {
             let mut condition = Condition::default();
             condition.annotations.insert("summary".to_owned(), summary.to_owned());

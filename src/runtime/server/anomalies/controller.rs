@@ -10,7 +10,6 @@ use crate::consensus::Consensus;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
 use crate::env::work::WorkQueue;
 use crate::series::promql::{QueryResult, QuerySteps};
-use crate::state::format::Rule;
 use crate::state::{Command, Request};
 use crate::{MetricsQueryError, MetricsReader, MetricsStore};
 
@@ -53,7 +52,7 @@ impl Controller for AnomalyController {
                 // Ongoing ones have to end, also on a leader that keeps no measurements.
                 let is_needed = state.anomalies().ongoing().next().is_some()
                     || (history.is_enabled() && state.jobs().any(|(_, job)| is_watched(job)));
-                if !state.has(Rule::Anomalies) || !is_needed {
+                if !is_needed {
                     continue;
                 }
                 let now = consensus.env().clock.now();

@@ -75,7 +75,6 @@ impl Cluster {
         let example = Node::example("n1");
         let node = example.name.clone();
         let agent_id = example.agent_id;
-        cluster.apply(Command::RaiseFormat { format: 3 });
         cluster.apply(Command::RegisterNode { spec: example.spec });
         cluster.submit(3);
         let mut rows = Placements::default();

@@ -103,13 +103,11 @@ mod tests {
     use super::super::store::tests::{blob_id, put, store_in};
     use super::*;
     use crate::model::time::Timestamp;
-    use crate::state::format::Rule;
     use crate::state::{Command, ImageChange, RestoreOptions};
     use crate::tests::apply;
 
     fn empty_state() -> State {
         let mut state = State::default();
-        apply(&mut state, Command::RaiseFormat { format: Rule::PushedImages.format() });
         state
     }
 

@@ -70,7 +70,6 @@ impl PeerClient {
             Err(_) => Status::unavailable(format!("no response within {}s", limit.as_secs())),
         };
         let failure = match error.code() {
-            Code::Unimplemented => Status::unavailable("it runs an older release"),
             Code::Unavailable | Code::Unknown | Code::Cancelled | Code::PermissionDenied => {
                 Status::unavailable(error.message())
             }

@@ -8,14 +8,12 @@ use super::{BackupController, BackupRepository, BackupRepositoryError};
 use crate::consensus::ProposeError;
 use crate::model::backup::{
     BackupPlan, BackupReport, BackupScope, BackupSnapshot, BackupTarget, CENSUS_IDS_MAX,
-    EXPIRY_WAITS, ExpiryQuery,
+    ExpiryQuery,
 };
-use crate::model::capability::Capability;
 use crate::model::name::NodeName;
 use crate::model::time::Timestamp;
 use crate::rpc::backup::{LossFindings, LossQuery, VolumeStep, WorkerTask};
 use crate::state::backups::BackupAction;
-use crate::state::format::Rule;
 
 /// Losses that a run records. The snapshots of further ones stay too, and a later run records them.
 const LOSSES_RECORDED: usize = 64;
@@ -88,9 +86,8 @@ impl<'a> BackupExpiry<'a> {
             BackupTarget::Directory { node: own, .. } => node.and(Some(own.clone())),
             BackupTarget::S3(_) => node,
         };
-        // An older agent would ignore all that keeps snapshots, so this server does its work.
-        let node = node
-            .filter(|name| state.node(name).is_some_and(|it| it.can(Capability::KeepsSnapshots)));
+        // This server does the work of a node that was removed.
+        let node = node.filter(|name| state.node(name).is_some());
         // The retention may have changed during the run.
         let known = state.backup_plans().get(id).ok_or(BackupExpiryError::Cancelled)?;
         let mut query =
@@ -98,14 +95,6 @@ impl<'a> BackupExpiry<'a> {
         query.kept = kept;
         query.current.extend(saved.iter().cloned());
         query.only = (!report.errors.is_empty()).then_some(saved);
-        if !state.has(Rule::GuardedExpiry) {
-            let other = query.decide(&listed.snapshots).outcome.other;
-            let mut texts = Vec::from_iter(report.warning.take());
-            texts.push(EXPIRY_WAITS.to_owned());
-            texts.extend(other.map(|other| other.to_string()));
-            report.warning = Some(one_line(&texts.join("; ")));
-            return Ok(());
-        }
         drop(state);
         self.count(&mut query, &listed.snapshots).await?;
         let task = WorkerTask::Expire(Box::new(query));
@@ -180,7 +169,7 @@ impl<'a> BackupExpiry<'a> {
         let state = self.controller.state();
         let known = state.backup_plans().get(&self.plan.id).ok_or(BackupExpiryError::Cancelled)?;
         let has_changed = known.losses.open != open || !repaired.is_empty();
-        if has_changed && state.has(Rule::BackupLosses) {
+        if has_changed {
             let command =
                 BackupAction::Compared { run: self.run, open, repaired }.on(&self.plan.id);
             consensus.propose(command.into()).await.map_err(BackupExpiryError::Record)?;

@@ -9,7 +9,8 @@ mod run;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-pub use self::repository::{BackupRepository, BackupRepositoryError, SnapshotRestore};
+pub(crate) use self::repository::SnapshotRestore;
+pub use self::repository::{BackupRepository, BackupRepositoryError};
 use crate::consensus::controller::Supervisor;
 use crate::model::backup::BackupId;
 use crate::model::name::ProjectName;

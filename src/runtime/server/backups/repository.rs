@@ -9,10 +9,8 @@ use tokio::time::{Instant, sleep};
 
 use crate::limits::SESSION_QUEUE_MAX;
 use crate::model::backup::{BackupItem, BackupPlan, BackupTarget};
-use crate::model::capability::Capability;
 use crate::model::name::NodeName;
 use crate::model::node::NodeState;
-use crate::model::reason::legacy;
 use crate::rpc;
 use crate::rpc::AgentErrorCode;
 use crate::rpc::backup::{
@@ -24,7 +22,6 @@ use crate::rpc::v1::SessionRequest;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
 use crate::secrets::vault::{Vault, VaultError};
-use crate::state::format::Rule;
 use crate::{AgentCall, AgentCallError, SessionChannels, SessionError, SessionOpener};
 
 /// Time for an agent to connect to a new leader.
@@ -59,9 +56,6 @@ pub enum BackupRepositoryError {
     /// The input of a worker on a node has ended.
     #[error("cancelled")]
     Cancelled,
-    /// The agent would ignore `allow_damaged`.
-    #[error("node {0} can't restore a damaged snapshot; upgrade its agent, or use another node")]
-    NeedsNewerAgent(NodeName),
 }
 
 impl BackupRepositoryError {
@@ -72,10 +66,7 @@ impl BackupRepositoryError {
 
     fn of_agent(error: AgentCallError) -> Self {
         match error {
-            AgentCallError::Reported { code, message }
-                if code == AgentErrorCode::DamagedData
-                    || (code == AgentErrorCode::Failed && legacy::is_damaged_data(&message)) =>
-            {
+            AgentCallError::Reported { code: AgentErrorCode::DamagedData, message } => {
                 Self::Worker(BackupWorkerError::DamagedData(message))
             }
             other => Self::Agent(other),
@@ -159,13 +150,6 @@ impl<'r> BackupRepository<'r> {
         let why = match name.parse().ok().and_then(|name| state.node(&name)) {
             None => "not found",
             Some(node) if node.state == NodeState::Lost => "is lost",
-            Some(node) if !node.can(Capability::ChecksVolumes) => "needs a newer agent for backups",
-            Some(node)
-                if self.credentials.session_token.is_some()
-                    && !node.can(Capability::KeepsSnapshots) =>
-            {
-                "needs a newer agent for S3's session token"
-            }
             Some(_) => return Ok(()),
         };
         Err(SessionError::Unavailable(format!("node {name} {why}; see: orch node ls")))
@@ -178,19 +162,13 @@ impl<'r> BackupRepository<'r> {
     }
 
     /// Restores a volume, and returns what it has left out. Dropping the future ends it.
-    pub async fn restore(
+    pub(crate) async fn restore(
         &self,
         restore: SnapshotRestore,
         progress: watch::Sender<WorkerProgress>,
     ) -> Result<UnreadPaths, BackupRepositoryError> {
         let SnapshotRestore { snapshot, item, node, name, project, may_replace, allow_damaged } =
             restore;
-        let state = self.vault.consensus().views().borrow().state.clone();
-        if allow_damaged && state.node(&node).is_some_and(|it| !it.can(Capability::RestoresDamaged))
-        {
-            return Err(BackupRepositoryError::NeedsNewerAgent(node));
-        }
-        drop(state);
         let task = WorkerTask::Restore { snapshot, item, into: Default::default(), allow_damaged };
         let step = VolumeStep::Restore { name, project, may_replace };
         Ok(self.run_reporting(task, Some((&node, step)), progress).await?.unread)
@@ -205,15 +183,13 @@ impl<'r> BackupRepository<'r> {
         self.run_reporting(task, on, watch::Sender::default()).await
     }
 
-    /// Like `run`. A node reports no progress if its agent or any server is of an older release.
+    /// Like `run`, with the progress of the worker.
     pub async fn run_reporting(
         &self,
         task: WorkerTask,
         on: Option<(&NodeName, VolumeStep)>,
         progress: watch::Sender<WorkerProgress>,
     ) -> Result<WorkerReply, BackupRepositoryError> {
-        let reports_progress =
-            self.vault.consensus().views().borrow().state.has(Rule::VolumeOperations);
         let (location, remote) = match self.target {
             BackupTarget::S3(location) => (RepositoryLocation::S3(location.clone()), None),
             BackupTarget::Directory { node, path } => {
@@ -252,7 +228,7 @@ impl<'r> BackupRepository<'r> {
         let work = async {
             match on {
                 Some((node, volumes)) => {
-                    let job = AgentBackupJob { job, volumes, reports_progress };
+                    let job = AgentBackupJob { job, volumes, reports_progress: true };
                     self.on_node(node, job, replies.1, requests.0, progress).await
                 }
                 None => run_worker(&*workers, job, replies.1, requests.0, progress)
@@ -319,11 +295,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn damaged_data_is_known_by_its_code_or_by_the_sentence_of_an_older_agent() {
+    fn damaged_data_is_known_by_its_code() {
         for (code, message, expected) in [
             ("damaged_data", "in other words", true),
-            ("failed", "damaged data; nothing was changed", true),
-            ("failed", "repository: damaged data", false),
+            ("failed", "damaged data; nothing was changed", false),
             ("later", "something new", false),
         ] {
             let frame =

@@ -27,7 +27,6 @@ use crate::rpc::v1::VolumeRequest;
 use crate::secrets::vault::VaultError;
 use crate::state::Rejected;
 use crate::state::backups::{BackupAction, BackupSource, SavedCopy};
-use crate::state::format::Rule;
 use crate::state::volumes::ListedMark;
 use crate::volumes::{found_volume, list};
 
@@ -263,9 +262,6 @@ impl BackupAttempt<'_> {
 
     /// Adds new snapshots to the census at once, since this run may never list them.
     async fn count_written(&self, reply: &WorkerReply) -> Result<(), BackupRunError> {
-        if !self.controller.state().has(Rule::BackupLosses) {
-            return Ok(());
-        }
         for one in &reply.snapshots {
             let action = BackupAction::Wrote { run: self.run, snapshot: one.short_id().to_owned() };
             let command = action.on(&self.plan.id);
@@ -292,11 +288,7 @@ impl BackupAttempt<'_> {
         if is_unused && state.lost_copies(volume).contains(copy) {
             return Ok(None);
         }
-        let restore = if state.has(Rule::VolumeOperations) {
-            format!("orch volume recover -p {project}")
-        } else {
-            format!("{} {name} --node NODE", self.plan.id.command("restore"))
-        };
+        let restore = format!("orch volume recover -p {project}");
         if state.node(&copy.node).is_none() {
             let reset = format!("orch volume reset {name} --node {} -p {project}", copy.node);
             return Err(BackupRunError::NodeRemoved { restore, reset });

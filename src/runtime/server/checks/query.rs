@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use crate::alerts::{RuleError, RuleEvaluator, RuleSource as _};
 use crate::model::alert::RuleFile;
-use crate::model::capability::Capability;
 use crate::model::measured::Measured;
 use crate::model::name::JobId;
 use crate::series::names::{ALLOCATION, CANARY, INSTANCE, JOB, UP};
@@ -133,7 +132,7 @@ fn unmeasured_canary((state, id): (&State, &JobId), own: &[Series], at: i64) -> 
         // Earlier samples are those of an earlier canary.
         let since = alloc.created_at.0.cast_signed();
         let own = |time: i64| (alloc.node.as_str(), Some(alloc.index), time);
-        state.node(&alloc.node).is_some_and(|node| node.can(Capability::LabelsCanaries))
+        state.node(&alloc.node).is_some()
             && measured.range(own(since)..=own(i64::MAX)).next().is_none()
     });
     missing.map(|alloc| format!("{}.{} on {}", id.name, alloc.index, alloc.node))

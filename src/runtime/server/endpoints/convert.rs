@@ -12,7 +12,6 @@ use crate::model::name::{AllocId, JobId, PortName};
 use crate::model::node::NodeState;
 use crate::rpc;
 use crate::rpc::v1;
-use crate::state::format::Rule;
 use crate::state::{Event, Job, ProjectEvent, State};
 
 /// The approximate size of a replica in a message, in bytes.
@@ -199,7 +198,7 @@ fn canaries(state: &State, job: &Job) -> Option<(u64, u16)> {
     };
     // While canaries are missing, each one gets no more than a replica does.
     let ready = state.available_now(&own.job, job);
-    let is_short = own.active() && state.has(Rule::GrowingCanaries) && ready < state.set_size(job);
+    let is_short = own.active() && ready < state.set_size(job);
     let fair = (1000 * ready).div_ceil(job.replicas().max(1)).clamp(1, 1000) as u16;
     Some((own.version, if is_short { share.min(fair) } else { share }))
 }
@@ -274,7 +273,6 @@ mod tests {
     #[test]
     fn an_app_leaves_mesos_dns_when_its_project_gets_its_own_ids() {
         let mut state = State::default();
-        apply(&mut state, Command::RaiseFormat { format: Rule::OwnIds.format() });
         for project in ["staging", "default"] {
             let file = format!(
                 "{{ job: web, project: {project}, image: a, replicas: 1, \
@@ -318,7 +316,6 @@ mod tests {
                 step: None,
             });
             let commands = [
-                Command::RaiseFormat { format: 3 },
                 Command::RegisterNode { spec: Node::example("n1").spec },
                 Command::SubmitJob { spec: spec.into(), if_version: None },
                 Command::Place(Box::new(rows)),
@@ -359,7 +356,6 @@ mod tests {
             Command::Place(Box::new(rows))
         };
         let steps = [
-            (Command::RaiseFormat { format: 5 }, None),
             (Command::RegisterNode { spec: Node::example("n1").spec }, None),
             (submit("a", ""), None),
             (place(1), Some("a.example")),

@@ -156,7 +156,6 @@ mod tests {
             step: None,
         });
         let mut state = State::default();
-        apply(&mut state, Command::RaiseFormat { format: 4 });
         apply(&mut state, Command::RegisterNode { spec: node });
         submit(&mut state, "http", port, ALLOW);
         apply(&mut state, Command::Place(Box::new(rows)));
@@ -256,7 +255,6 @@ mod tests {
         let spec = orch_jobfile::read(file, orch_jobfile::Format::Yaml).unwrap().remove(0);
         let job = spec.id();
         let mut state = State::default();
-        apply(&mut state, Command::RaiseFormat { format: 4 });
         for (command, count) in [
             (Command::SubmitJob { spec: spec.into(), if_version: None }, 0),
             (Command::StopJob { job: job.clone(), purge: false }, 1),

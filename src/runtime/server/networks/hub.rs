@@ -29,7 +29,6 @@ use crate::model::node::NodeState;
 use crate::model::time::Timestamp;
 use crate::rpc::{self, v1};
 use crate::state::State;
-use crate::state::format::Rule;
 use crate::state::networks::{AnnouncedTunnel, NetworkEdit};
 
 fn encode(value: &impl serde::Serialize) -> Bytes {
@@ -340,10 +339,8 @@ impl NetworkHub {
             }
             let Some(known) = state.node(node) else { return false };
             // One that still has a member keeps its key, since it may only lack the servers.
-            let drops_key = known.state == NodeState::Lost
-                && state.has(Rule::LostNodeKeys)
-                && is_outside(node)
-                && state.tunnel(node).is_some();
+            let drops_key =
+                known.state == NodeState::Lost && is_outside(node) && state.tunnel(node).is_some();
             outdated.extend(drops_key.then(|| node.clone()));
             drops_key || known.state == NodeState::Ready
         });

@@ -25,7 +25,6 @@ use crate::model::name::{AllocId, NodeName};
 use crate::rpc::v1::networks_server::NetworksServer;
 use crate::rpc::{self, v1};
 use crate::state::Command;
-use crate::state::format::Rule;
 use crate::state::networks::{AnnouncedTunnel, NetworkChange};
 
 /// The shortest pause between two rounds, so that changes are sent together.
@@ -74,11 +73,8 @@ impl Controller for NetworkService {
             let range = self.range;
             let shared = Arc::new(TermHub { term: context.term, ..TermHub::default() });
             let _ended = shared.ended.clone().drop_guard();
-            let mut views = consensus.views();
+            let views = consensus.views();
             let mut events = consensus.event_views();
-            if views.wait_for(|view| view.state.has(Rule::ClusterNetworks)).await.is_err() {
-                return Ok(());
-            }
             let state = views.borrow().state.clone();
             if !state.networks().hosts().is_empty() && state.networks().range() != range {
                 tracing::warn!(

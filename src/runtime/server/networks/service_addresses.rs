@@ -5,12 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::limits::{NETWORK_CHANGES_MAX, NODE_ADDRESSES_MAX};
-use crate::model::capability::Capability;
 use crate::model::cluster_network::AddressBlock;
 use crate::model::name::JobId;
 use crate::model::node::NodeState;
 use crate::state::State;
-use crate::state::format::Rule;
 use crate::state::networks::NetworkEdit;
 
 /// The numbers of the addresses that a job lacks. Only placed replicas count, so that a project's
@@ -25,18 +23,13 @@ pub(super) fn missing(state: &State, id: &JobId) -> BTreeSet<u32> {
 
 /// Those of the `missing` addresses that can be assigned now.
 pub(super) fn assign(state: &State, missing: &BTreeMap<JobId, BTreeSet<u32>>) -> Vec<NetworkEdit> {
-    if missing.is_empty() || !state.has(Rule::ServiceAddresses) {
+    if missing.is_empty() {
         return Vec::new();
     }
-    let agents = || {
-        state
-            .nodes()
-            .filter(|node| node.state == NodeState::Ready && node.network_support().is_ok())
-    };
-    let allows_single = agents().all(|node| !node.lacks_service_addresses());
-    let allows_replicas = allows_single
-        && state.has(Rule::ReplicaAddresses)
-        && agents().all(|node| node.can(Capability::ReplicaAddresses));
+    let mut agents = state
+        .nodes()
+        .filter(|node| node.state == NodeState::Ready && node.network_support().is_ok());
+    let all_translate = agents.all(|node| !node.lacks_service_addresses());
     let table = state.networks();
     // Further replicas leave half of the addresses, so that other jobs still get their first.
     let half = table.range().service_blocks().len() * NODE_ADDRESSES_MAX / 2;
@@ -44,9 +37,7 @@ pub(super) fn assign(state: &State, missing: &BTreeMap<JobId, BTreeSet<u32>>) ->
     let mut edits = Vec::new();
     for (id, numbers) in missing {
         let Some(job) = state.job(id) else { continue };
-        let allows_first = allows_replicas
-            || job.spec().endpoint_mode.is_some()
-            || (allows_single && job.spec().is_single_service());
+        let allows_first = all_translate || job.spec().endpoint_mode.is_some();
         // So that a job that is removed and run again tends to get the same, and others do not.
         let first = xxh3_64(id.to_string().as_bytes()) as u8;
         let blocks = table.range().service_blocks().rev().map(AddressBlock);
@@ -55,7 +46,7 @@ pub(super) fn assign(state: &State, missing: &BTreeMap<JobId, BTreeSet<u32>>) ->
         for &number in numbers {
             let is_allowed = match number {
                 0 => allows_first,
-                _ => allows_replicas && table.services().len() + edits.len() < half,
+                _ => all_translate && table.services().len() + edits.len() < half,
             };
             if !is_allowed {
                 break;

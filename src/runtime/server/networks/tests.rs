@@ -49,7 +49,6 @@ struct Cluster {
 impl Cluster {
     fn new() -> Self {
         let mut cluster = Self::default();
-        cluster.apply(Command::RaiseFormat { format: 4 });
         for node in 1..=4 {
             cluster.register(node);
             cluster.connect(node);

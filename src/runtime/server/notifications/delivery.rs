@@ -18,7 +18,6 @@ use crate::model::notification::{Receiver, ReceiverId, ReceiverKind};
 use crate::model::time::{Millis, Timestamp};
 use crate::outbox::{self, Outbox, OutboxSender};
 use crate::secrets::vault::Vault;
-use crate::state::format::Rule;
 use crate::state::notifications::{
     DeliveryResult, Notification, NotificationChange, ReceiverQueue,
 };
@@ -244,9 +243,7 @@ impl Outbox for NotificationCalls {
             tracing::warn!(receiver = %id, "can't deliver a notification: {error}");
         }
         let change = match sent {
-            Ok(Some(refused)) if self.state().has(Rule::PartialDeliveries) => {
-                NotificationChange::RecordPartial(id, version, receipt, refused)
-            }
+            Ok(Some(refused)) => NotificationChange::RecordPartial(id, version, receipt, refused),
             other => NotificationChange::Record(id, version, other.map(|_| receipt)),
         };
         Some(change.into())

@@ -25,12 +25,6 @@ pub fn destination_kind(to: &ReceiverDestination) -> Result<ReceiverKind, &'stat
     kind.ok_or("type must be webhook, pagerduty, slack, email, alertmanager or heartbeat")
 }
 
-/// Whether servers of release 0.3.0 can't open it.
-pub fn needs_format_4(to: &ReceiverDestination) -> bool {
-    let texts = [&to.routing_key, &to.template, &to.resolve_url, &to.console_url];
-    !to.headers.is_empty() || texts.iter().any(|text| !text.is_empty())
-}
-
 /// Returns whether it names a loopback address.
 ///
 /// # Errors

@@ -9,7 +9,6 @@ mod payload;
 pub use self::delivery::has_incidents;
 pub use self::delivery::{Notifier, send_test};
 pub use self::destination::{
-    SealedDestinationError, check_destination, check_url, destination_kind, needs_format_4,
-    open_destination,
+    SealedDestinationError, check_destination, check_url, destination_kind, open_destination,
 };
 pub use self::no_leader::NoLeaderAlarm;

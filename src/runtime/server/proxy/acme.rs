@@ -34,7 +34,6 @@ use crate::consensus::Consensus;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
 use crate::model::certificate::AcmeConfig;
 use crate::state::certificates::CertificateChange;
-use crate::state::format::Rule;
 
 /// Interval at which all host names are checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
@@ -71,16 +70,14 @@ impl Controller for AcmeClient {
                 let state = views.borrow_and_update().state.clone();
                 let table = state.certificates();
                 let directory = self.config.directory.as_str();
-                let keeps_orders = state.has(Rule::AcmeOrders);
-                if keeps_orders && table.directory() != Some(directory) {
+                if table.directory() != Some(directory) {
                     worker.change(CertificateChange::SetDirectory(directory.to_owned())).await?;
                     continue;
                 }
                 let now = worker.now();
                 let cluster_time = self.consensus.state_time();
                 let wanted = state.acme_demand(&self.config, now).ordered;
-                for (host, task) in schedule.start(table, &wanted, now, cluster_time, keeps_orders)
-                {
+                for (host, task) in schedule.start(table, &wanted, now, cluster_time) {
                     let worker = worker.clone();
                     tasks.spawn(async move {
                         let result = worker.run(&host, task).await;

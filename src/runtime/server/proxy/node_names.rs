@@ -12,7 +12,6 @@ use crate::model::name::NodeName;
 use crate::model::node::{Node, NodeState};
 use crate::model::proxy::ProxyStatus;
 use crate::state::State;
-use crate::state::format::Rule;
 use crate::state::proxies::ProxyChange;
 
 /// The number of names times that of proxies, up to which all names are looked up. Internal.
@@ -28,9 +27,6 @@ fn named_nodes(state: &State) -> impl Iterator<Item = (&Node, &str)> {
 
 /// The names that each proxy has to look up. If there are too many, those of the newest nodes.
 pub(super) fn names_to_look_up(state: &State) -> BTreeSet<&str> {
-    if !state.has(Rule::UnresolvedNodes) {
-        return BTreeSet::new();
-    }
     let mut nodes = Vec::from_iter(named_nodes(state));
     nodes.sort_by_key(|(node, _)| Reverse(node.registered_at));
     nodes.truncate(LOOKUPS_MAX / state.proxies().all().count().max(1));
@@ -57,7 +53,7 @@ impl LookupTracker {
             return Vec::new();
         }
         let mut running = BTreeMap::<NodeName, ProxyStatus>::new();
-        for report in reports.all().into_iter().filter(|report| report.capabilities.is_some()) {
+        for report in reports.all() {
             running.extend(report.name.parse().map(|name| (name, report)));
         }
         let groups_of = |proxy: &NodeName| match running.get(proxy) {
@@ -109,7 +105,6 @@ impl LookupTracker {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::capability::Capabilities;
     use crate::state::Command;
     use crate::tests::apply;
 
@@ -119,9 +114,8 @@ mod tests {
     }
 
     impl Leader {
-        fn with_named_node(format: u32) -> Self {
+        fn with_named_node() -> Self {
             let mut state = State::default();
-            apply(&mut state, Command::RaiseFormat { format });
             let mut spec = Node::example("n1").spec;
             spec.address = "n1.example".into();
             apply(&mut state, Command::RegisterNode { spec });
@@ -135,7 +129,6 @@ mod tests {
                 let status = ProxyStatus {
                     name: name.to_owned(),
                     lookups: found.map(|found| ("n1.example".into(), found)).into_iter().collect(),
-                    capabilities: Some(Capabilities::of_proxy()),
                     ..ProxyStatus::default()
                 };
                 reports.put(name.parse().unwrap(), status);
@@ -154,7 +147,7 @@ mod tests {
 
     #[test]
     fn a_new_node_waits_for_all_lookups_and_an_open_one_is_closed_by_a_failure() {
-        let mut leader = Leader::with_named_node(5);
+        let mut leader = Leader::with_named_node();
         assert_eq!(leader.after(&[]), None);
         assert_eq!(leader.after(&[("p1", None), ("p2", None)]).unwrap(), "p1");
         assert_eq!(leader.after(&[("p1", Some(true)), ("p2", None)]).unwrap(), "p2");
@@ -165,7 +158,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_proxy_keeps_a_node_closed_during_its_restart_and_not_for_good() {
-        let mut leader = Leader::with_named_node(5);
+        let mut leader = Leader::with_named_node();
         assert_eq!(leader.after(&[("p1", Some(false))]).unwrap(), "p1");
         let p1 = "p1".parse().unwrap();
         apply(&mut leader.state, ProxyChange::SetState(p1, NodeState::Left).into());
@@ -177,10 +170,5 @@ mod tests {
         assert_eq!(leader.after(&[]).unwrap(), "p1");
         tokio::time::advance(ABSENCE_TIMEOUT).await;
         assert_eq!(leader.after(&[]).unwrap(), "");
-    }
-
-    #[test]
-    fn nothing_is_recorded_below_format_5() {
-        assert_eq!(Leader::with_named_node(4).after(&[("p1", Some(false))]), None);
     }
 }

@@ -1,7 +1,6 @@
-//! What a proxy's report says about a route: ports that are not open, rules that the proxy lacks,
-//! and replicas whose connections it no longer reuses.
+//! What a proxy's report says about a route: ports that are not open, and replicas whose
+//! connections it no longer reuses.
 
-use crate::model::capability::Capability;
 use crate::model::expose::{ExposeSpec, Mode};
 use crate::model::name::PortName;
 use crate::model::proxy::{PortReport, ProxyStatus};
@@ -10,9 +9,6 @@ use crate::model::proxy::{PortReport, ProxyStatus};
 /// plan, which the proxy does not have yet.
 pub(super) fn of_route(proxy: &ProxyStatus, route: &str, exposed: &ExposeSpec) -> Vec<String> {
     let mut found = Vec::new();
-    if let Some(effect) = missing_rules(proxy, exposed) {
-        found.push(format!("{}: orch {} {effect}; upgrade the proxy", proxy.name, proxy.version));
-    }
     if !exposed.rules.without_reuse {
         found.extend(unshared(proxy, route));
     }
@@ -24,19 +20,6 @@ pub(super) fn of_route(proxy: &ProxyStatus, route: &str, exposed: &ExposeSpec) -
         }
     }
     found
-}
-
-fn missing_rules(proxy: &ProxyStatus, exposed: &ExposeSpec) -> Option<&'static str> {
-    let has_rules = proxy.can(Capability::RouteRules);
-    if !has_rules && exposed.needs_new_proxy() {
-        Some("does not serve it")
-    } else if !has_rules && !exposed.rules.keys().is_empty() {
-        Some("ignores its rules")
-    } else if exposed.rules.needs_format_5() && !proxy.can(Capability::ConnectionRules) {
-        Some("ignores buffer_requests, keep_header_case and reuse_connections")
-    } else {
-        None
-    }
 }
 
 fn needs_port(route: &str, exposed: &ExposeSpec, port: &PortReport) -> bool {

@@ -17,7 +17,6 @@ use crate::env::archive::chunks::ChunkReader;
 use crate::env::archive::content;
 use crate::limits::{IMAGE_QUERY_NODES_MAX, IMAGE_QUERY_TIMEOUT_MS};
 use crate::model::access::Digest;
-use crate::model::capability::Capability;
 use crate::model::image::{ImageLookup, ImageQuery, ImageRef, ResolveOptions};
 use crate::model::job::{JobSpec, PullPolicy, TaskRuntime, TaskSpec};
 use crate::model::name::{AllocId, NodeName, ProjectName};
@@ -236,10 +235,8 @@ impl CacheLookups {
 }
 
 fn possible_nodes(state: &State, spec: &JobSpec) -> Vec<NodeName> {
-    let nodes = state.nodes().filter(|node| {
-        node.is_schedulable()
-            && node.can(Capability::InspectsImages)
-            && refusal_when_empty(state, spec, node).is_none()
-    });
+    let nodes = state
+        .nodes()
+        .filter(|node| node.is_schedulable() && refusal_when_empty(state, spec, node).is_none());
     nodes.map(|node| node.name.clone()).collect()
 }

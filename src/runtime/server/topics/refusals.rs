@@ -12,7 +12,6 @@ use crate::limits::TOPIC_TEXT_BYTES_MAX;
 use crate::model::name::ProjectName;
 use crate::model::topic::{TopicId, TopicRight};
 use crate::state::Command;
-use crate::state::format::Rule;
 use crate::state::topics::{TopicChange, TopicOp};
 
 const REPORT_INTERVAL: Duration = Duration::from_millis(250);
@@ -34,9 +33,7 @@ impl RefusalCounter {
 
     pub(super) fn add(self: &Arc<Self>, by: &ProjectName, topic: &TopicId, count: u64, why: &str) {
         let state = self.consensus.views().borrow().state.clone();
-        if !state.has(Rule::RefusedMessages)
-            || state.topics().authorize(by, topic, TopicRight::Publish).is_err()
-        {
+        if state.topics().authorize(by, topic, TopicRight::Publish).is_err() {
             return;
         }
         let mut unreported = self.unreported.lock();

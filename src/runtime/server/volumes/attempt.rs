@@ -24,7 +24,6 @@ use crate::operation::OperationAttempt;
 use crate::planner::NodeImages;
 use crate::planner::volume_moves::{check_fit, check_still_free, is_caught_up};
 use crate::rpc::v1::{TransferAction, TransferRequest, VolumeHandover};
-use crate::state::format::Rule;
 use crate::state::volumes::{MoveChange, MoveStep, job_in_words};
 use crate::state::{Command, State};
 use crate::{OperationError, ServerHandle};
@@ -142,9 +141,6 @@ impl MoveAttempt<'_> {
     /// Has the new node mark its copies, so that no older state of it passes for the moved data.
     async fn switch_step(&self) -> Result<MoveStep, OperationError> {
         let state = self.attempt.state();
-        if !state.has(Rule::CopyMarks) {
-            return Ok(MoveStep::Switch(self.progress()));
-        }
         let named = self.one.copies.iter().filter(|copy| copy.replica.is_none());
         let named: Vec<_> = named.map(|copy| copy.target.clone()).collect();
         let changed = named.iter().map(|id| id.name.clone()).collect();

@@ -7,14 +7,12 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use crate::limits::IMAGE_QUERY_TIMEOUT_MS;
-use crate::model::capability::Capability;
 use crate::model::image::{Image, ImageChoice, ImageRef};
 use crate::model::image_content::{ImageDifference, push_command};
 use crate::model::job::TaskSpec;
 use crate::model::name::{JobId, NodeName};
 use crate::model::volume_move::{MoveMembers, MoveOrder};
 use crate::state::State;
-use crate::state::format::Rule;
 use crate::state::volumes::job_in_words;
 use crate::{AgentCallError, OperationError, SessionOpener, expected_image};
 
@@ -86,8 +84,6 @@ pub async fn move_image_warnings(
     let (Some(old_node), Some(new_node)) = (state.node(from), state.node(to)) else {
         return Vec::new();
     };
-    let can_push = state.has(Rule::PushedImages)
-        && [old_node, new_node].iter().all(|node| node.spec.can(Capability::LoadsImages));
     let mut warnings = Vec::new();
     for MovedTask { job, task, name, pinned, new } in moved_tasks(state, order, members) {
         let change = match ask(agents, to, task, &new).await {
@@ -108,14 +104,12 @@ pub async fn move_image_warnings(
         };
         warnings.push(if job.project != order.project {
             format!("a job of project {} may not keep its image on {to}", job.project)
-        } else if can_push {
+        } else {
             let push = push_command(&job.project, name);
             format!(
                 "{job}: image {name} {change}; to keep it, do this before the move: on {from}, run \
                  {push}, then orch restart {job}"
             )
-        } else {
-            format!("{job}: image {name} {change}; to keep it, load it on {to} before the move")
         });
     }
     warnings

@@ -18,7 +18,6 @@ use crate::consensus::controller::{Controller, ControllerResult, RunContext, Sco
 use crate::consensus::{Consensus, ProposeError};
 use crate::env::fault;
 use crate::model::allocation::ReportKind;
-use crate::model::capability::Capability;
 use crate::model::name::{NodeName, ProjectName};
 use crate::model::node::{Node, NodeState};
 use crate::model::ownership::{ClusterName, NameKind};
@@ -27,7 +26,6 @@ use crate::model::volume::{VolumeEvent, VolumeId, VolumeIdentity};
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{EngineVolume, EngineVolumes, VolumeRequest};
-use crate::state::format::Rule;
 use crate::state::volumes::{CopyId, FoundVolume, HandoverTarget, VolumeChange, VolumeListing};
 use crate::state::{AllocChange, Command, Event, State};
 use crate::{AgentCall, AgentCallError, OperationError, ServerHandle, SessionOpener};
@@ -236,18 +234,20 @@ impl VolumeListings {
             volume.kept_copies().nth(1).is_some()
                 && volume.on(&node.name).any(|(_, copy)| copy.size.is_none())
         });
-        let mark = state.has(Rule::CopyMarks);
         // An agent that has started before its engine must not end the wait with half a listing.
         let is_engine_awaited =
             state.volumes().awaited().contains(&node.name) && node.engine_down_since().is_some();
         drop(state);
         let has_containers = node.lists_volumes() && (node.has_engine() || is_engine_awaited);
-        let has_processes =
-            node.can(Capability::ChecksVolumes) && node.runtimes.contains("process");
+        let has_processes = node.runtimes.contains("process");
         let mut volumes = Vec::new();
         if has_containers || has_processes {
-            let request =
-                VolumeRequest { sizes, mark, process: !has_containers, ..VolumeRequest::default() };
+            let request = VolumeRequest {
+                sizes,
+                mark: true,
+                process: !has_containers,
+                ..VolumeRequest::default()
+            };
             volumes = list(&self.agents, &node.name, request).await?;
         }
         let state = self.state();
@@ -325,7 +325,7 @@ fn unknown_move(state: &State, volume: &EngineVolume) -> Option<HandoverTarget> 
     // The state has the outcome of each move that it has ordered since its last recovery.
     let is_known =
         handover.cluster_id == state.cluster_id() && handover.recovery == state.recovery_number();
-    if is_known || !state.has(Rule::CopyHandovers) {
+    if is_known {
         return None;
     }
     let node = handover.target_node.parse().ok()?;
@@ -388,9 +388,7 @@ mod tests {
 
     use super::*;
     use crate::agents::hub::{AgentPeer, LastHeartbeat};
-    use crate::model::time::Timestamp;
     use crate::rpc::v1::VolumeHandover;
-    use crate::state::Stamp;
 
     #[tokio::test]
     async fn a_node_is_asked_once_for_each_reconnection_and_not_for_its_first_connection() {
@@ -398,10 +396,7 @@ mod tests {
         let mut spec = Node::example("n1").spec;
         spec.version = "0.4.0".into();
         let name = spec.name.clone();
-        for command in [Command::RegisterNode { spec }, Command::RaiseFormat { format: 4 }] {
-            let stamp = Stamp { index: state.stamp().index + 1, at: Timestamp(1) };
-            state.apply_to_completion(stamp, &command.into()).reply.unwrap();
-        }
+        crate::tests::apply(&mut state, Command::RegisterNode { spec });
         let mut schedule = ListingSchedule::default();
         schedule.follow(&state, &AgentPeers::new());
         for (reconnection, due) in [(None, 0), (Some(7), 1), (Some(7), 0), (Some(9), 1)] {
@@ -416,22 +411,16 @@ mod tests {
 
     #[test]
     fn only_a_move_of_another_cluster_or_from_before_a_recovery_is_unknown() {
-        let is_unknown = |format: u32, cluster_id: u64, recovery: u64| {
+        let is_unknown = |cluster_id: u64, recovery: u64| {
             let mut state = State::default();
-            for command in
-                [Command::FoundCluster { cluster_id: 9 }, Command::RaiseFormat { format }]
-            {
-                let stamp = Stamp { index: state.stamp().index + 1, at: Timestamp(1) };
-                state.apply_to_completion(stamp, &command.into()).reply.unwrap();
-            }
+            crate::tests::apply(&mut state, Command::FoundCluster { cluster_id: 9 });
             let target_node = "n2".to_owned();
             let handover =
                 VolumeHandover { target_node, cluster_id, recovery, ..Default::default() };
             let volume = EngineVolume { handover: Some(handover), ..EngineVolume::default() };
             unknown_move(&state, &volume).is_some()
         };
-        assert!(!is_unknown(5, 9, 0), "a move that has failed must not block its volume");
-        assert!(is_unknown(5, 8, 0) && is_unknown(5, 9, 1));
-        assert!(!is_unknown(4, 8, 0));
+        assert!(!is_unknown(9, 0), "a move that has failed must not block its volume");
+        assert!(is_unknown(8, 0) && is_unknown(9, 1));
     }
 }

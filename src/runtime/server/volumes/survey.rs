@@ -130,7 +130,7 @@ pub async fn survey_node(
     let allocs = state.container_volume_allocs(node, since);
     let listed = list_with_contents(agents, node, &allocs).await?;
     let mut volumes = replica_volumes(state, node, &listed);
-    volumes.extend(container_volumes(state, &allocs, &listed));
+    volumes.extend(container_volumes(&allocs, &listed));
     Ok(bounded(volumes))
 }
 
@@ -156,9 +156,14 @@ pub(super) async fn list_with_contents(
     let allocations = allocs.iter().map(|alloc| alloc.id.0).collect();
     let anonymous = Some(AnonymousQuery { allocations });
     let request = VolumeRequest { anonymous, ..VolumeRequest::default() };
-    request_listing(agents, node, request).await.map_err(|why| {
+    let failed = |why: &dyn std::fmt::Display| {
         OperationError::Interrupted(format!("can't check the anonymous volumes of {node}: {why}"))
-    })
+    };
+    let listed = request_listing(agents, node, request).await.map_err(|why| failed(&why))?;
+    if listed.anonymous.is_none() {
+        return Err(failed(&"the agent's response lacks their contents"));
+    }
+    Ok(listed)
 }
 
 /// Those of Compose services.
@@ -190,33 +195,21 @@ fn replica_volumes(state: &State, node: &NodeName, listed: &EngineVolumes) -> Ve
 
 /// Those that end with the containers of these allocations.
 pub(super) fn container_volumes(
-    state: &State,
     allocs: &[&Allocation],
     listed: &EngineVolumes,
 ) -> Vec<SurveyedVolume> {
     let mut all = Vec::new();
     for alloc in allocs {
-        let mut add = |path: &str, container: &str, contents: VolumeContents| {
-            all.push(SurveyedVolume {
-                job: alloc.job.clone(),
-                index: alloc.index,
-                path: bounded_path(path),
-                lifetime: VolumeLifetime::Container { id: short(container).to_owned() },
-                contents,
-            });
-        };
-        if let Some(checked) = &listed.anonymous {
-            for one in checked.volumes.iter().filter(|one| one.allocation == alloc.id.0) {
-                if one.has_files != Some(false) || !alloc.ended() {
-                    add(&one.target, &one.container, one.has_files.into());
-                }
-            }
-            continue;
-        }
-        // The agent, or a server that has relayed the request, is too old to know the query.
-        for task in state.spec_of(alloc).into_iter().flat_map(|spec| &spec.tasks) {
-            for path in state.anonymous_paths(alloc, task).unwrap_or_else(|| vec![""]) {
-                add(path, "", VolumeContents::Unknown);
+        let checked = listed.anonymous.iter().flat_map(|checked| &checked.volumes);
+        for one in checked.filter(|one| one.allocation == alloc.id.0) {
+            if one.has_files != Some(false) || !alloc.ended() {
+                all.push(SurveyedVolume {
+                    job: alloc.job.clone(),
+                    index: alloc.index,
+                    path: bounded_path(&one.target),
+                    lifetime: VolumeLifetime::Container { id: short(&one.container).to_owned() },
+                    contents: one.has_files.into(),
+                });
             }
         }
     }

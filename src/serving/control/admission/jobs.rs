@@ -17,7 +17,6 @@ use crate::model::image::ImageUpdate;
 use crate::model::job::JobSpec;
 use crate::model::name::ProjectName;
 use crate::model::secret::SecretId;
-use crate::state::format::{FORMAT, Rule};
 use crate::state::frameworks::FrameworkChange;
 use crate::state::marathon::{JobWrite, MarathonChange};
 use crate::state::policies::PolicyChange;
@@ -82,7 +81,7 @@ pub async fn admit(
     for mut job in jobs {
         check_exists(context, caller, &job.project).await?;
         allow_existing(caller, state, &mut job);
-        admitted.push(AdmittedJob(Arc::new(to_stored(context, state, job).await?)));
+        admitted.push(AdmittedJob(Arc::new(with_disk_default(context, state, job).await?)));
     }
     Ok(admitted)
 }
@@ -114,12 +113,19 @@ pub async fn admit_one(
     admitted.ok_or_else(|| Problem::internal("admission has lost a job (bug)"))
 }
 
-/// The job in the cluster's log format. A state with an older one than this release's may be stale.
-async fn to_stored(context: &Context, state: &State, job: JobSpec) -> Result<JobSpec, Problem> {
-    if state.format() == FORMAT || state.stored_job(job.clone()) == job {
-        return Ok(job);
+/// The job with its project's default for disk. One that changes the job is read from the newest
+/// state, since it may have been removed.
+async fn with_disk_default(
+    context: &Context,
+    state: &State,
+    mut job: JobSpec,
+) -> Result<JobSpec, Problem> {
+    let mut translated = job.clone();
+    state.translate_disk(&mut translated);
+    if translated != job {
+        context.newest().await?.state.translate_disk(&mut job);
     }
-    Ok(context.newest().await?.state.stored_job(job))
+    Ok(job)
 }
 
 /// Whether a write of Marathon's API gives its job a definition that it has not had.
@@ -282,7 +288,7 @@ pub async fn check_exists(
     caller: &Caller,
     name: &ProjectName,
 ) -> Result<(), Problem> {
-    let exists = |state: &State| !state.has(Rule::Projects) || state.projects().get(name).is_some();
+    let exists = |state: &State| state.projects().get(name).is_some();
     if exists(&context.consensus.views().borrow().state) {
         return Ok(());
     }

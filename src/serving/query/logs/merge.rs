@@ -69,21 +69,10 @@ impl LogOrigin {
     }
 }
 
-/// Guards against older agents and leaders, which ignore parts of a request.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct ReplyChecks {
-    pub needs_confirmation: bool,
-    /// The first and last time in nanoseconds; older agents select by milliseconds.
-    pub since: u64,
-    pub until: Option<u64>,
-}
-
 /// The output of one replica.
 #[derive(Debug)]
 pub struct ReplicaLogSource {
     origin: LogOrigin,
-    /// The agent of the current session has confirmed the request.
-    confirmed: bool,
     /// The time and level of the last line that continues in further parts.
     long_line: Option<(u64, Option<LogLevel>)>,
     /// It is no error if the agent does not have the output.
@@ -114,7 +103,6 @@ impl ReplicaLogSource {
         let waits = false;
         Self {
             origin,
-            confirmed: false,
             long_line: None,
             may_be_missing: false,
             cell: None,
@@ -180,11 +168,11 @@ impl ReplicaLogSource {
     }
 
     /// The next lines of a source that is not followed, with their times; none at its end.
-    pub async fn next_lines(&mut self, checks: ReplyChecks) -> Option<VecDeque<(u64, LogLine)>> {
+    pub async fn next_lines(&mut self) -> Option<VecDeque<(u64, LogLine)>> {
         while self.lines.is_empty() {
             let SourceState::Open(session) = &mut self.state else { return None };
             let frame = session.from.recv().await;
-            self.handle_frame(frame.and_then(|frame| frame.frame), false, checks);
+            self.handle_frame(frame.and_then(|frame| frame.frame), false);
         }
         Some(std::mem::take(&mut self.lines))
     }
@@ -218,23 +206,9 @@ impl ReplicaLogSource {
             && !(follow && self.quiet)
     }
 
-    fn handle_frame(&mut self, frame: Option<Frame>, follow: bool, checks: ReplyChecks) {
+    fn handle_frame(&mut self, frame: Option<Frame>, follow: bool) {
         self.quiet = false;
         let broke = match frame {
-            Some(Frame::Opened(_)) => {
-                self.confirmed = true;
-                return;
-            }
-            Some(Frame::Logs(_) | Frame::Exit(_))
-                if checks.needs_confirmation && !self.confirmed =>
-            {
-                let LogOrigin { job, index, node, .. } = &self.origin;
-                let why = format!(
-                    "the output of {job}.{index} is left out: the agent of node {node} or the leader \
-                     is too old for this search; upgrade it, or search without comparisons and context"
-                );
-                return self.fail(why);
-            }
             Some(Frame::Error(error))
                 if error.code() == AgentErrorCode::NotFound && self.may_be_missing =>
             {
@@ -243,8 +217,7 @@ impl ReplicaLogSource {
                 return self.append(LogLine { note, gone: true, ..LogLine::default() });
             }
             Some(Frame::Logs(logs)) => {
-                let times = checks.since..=checks.until.unwrap_or(u64::MAX);
-                for line in logs.lines.into_iter().filter(|line| times.contains(&line.at)) {
+                for line in logs.lines {
                     self.push(line);
                 }
                 return;
@@ -336,12 +309,11 @@ fn nanos(at: u64) -> String {
 #[derive(Debug)]
 pub struct LogMerger {
     sources: Vec<ReplicaLogSource>,
-    pub checks: ReplyChecks,
 }
 
 impl LogMerger {
     pub fn new(sources: Vec<ReplicaLogSource>) -> Self {
-        Self { sources, checks: ReplyChecks::default() }
+        Self { sources }
     }
 
     /// Replicas that are being read, or will be soon.
@@ -367,7 +339,7 @@ impl LogMerger {
         match self.find(origin.id) {
             Some(source) => {
                 source.state = SourceState::Open(session);
-                (source.opened, source.confirmed) = (true, false);
+                source.opened = true;
                 (source.quiet, source.waits) = (false, false);
             }
             None => self.sources.push(ReplicaLogSource::of(origin, SourceState::Open(session))),
@@ -461,7 +433,7 @@ impl LogMerger {
             for source in self.sources.iter_mut().filter(|source| source.lines.is_empty()) {
                 let SourceState::Open(session) = &mut source.state else { continue };
                 if let Poll::Ready(frame) = session.from.poll_recv(task) {
-                    source.handle_frame(frame.and_then(|frame| frame.frame), follow, self.checks);
+                    source.handle_frame(frame.and_then(|frame| frame.frame), follow);
                     ready = true;
                 }
             }
@@ -494,7 +466,7 @@ mod tests {
     use tokio::sync::mpsc;
 
     use super::*;
-    use crate::rpc::v1::{Exit, LogLines, Opened, SessionFrame};
+    use crate::rpc::v1::{Exit, LogLines, SessionFrame};
 
     type Feed = mpsc::Sender<SessionFrame>;
 
@@ -595,22 +567,6 @@ mod tests {
         end(second).await;
         assert_eq!(merge.next(true).await.unwrap()[0].note.as_deref(), Some("gone"));
         assert_eq!(merge.next(true).await, None);
-    }
-
-    #[tokio::test]
-    async fn an_agent_that_ignores_a_filter_is_an_error() {
-        let (old, one) = source(0);
-        let (silent, two) = source(1);
-        let (new, three) = source(2);
-        print(&old, &[5]).await;
-        end(silent).await;
-        new.send(SessionFrame { frame: Some(Frame::Opened(Opened {})) }).await.unwrap();
-        print(&new, &[4, 5, 6]).await;
-        end(new).await;
-        let checks = ReplyChecks { needs_confirmation: true, since: 5, until: Some(5) };
-        let lines = all(LogMerger { sources: vec![one, two, three], checks }, false).await;
-        assert!(lines[..2].iter().all(|(_, text)| text.contains("too old")), "{lines:?}");
-        assert_eq!(lines[2..], [(2, "5".to_owned())]);
     }
 
     #[tokio::test]

@@ -9,7 +9,6 @@ use crate::view::volume_move::DrainVolume;
 /// A service on n0 with an anonymous volume at `/d`.
 fn running(more: &str) -> (Cluster, JobId) {
     let mut cluster = Cluster::new(0);
-    cluster.apply(Command::RaiseFormat { format: 5 });
     let mut spec = Node::example("n0").spec;
     spec.version = "0.4.0".into();
     spec.attributes.insert(crate::model::node::NodeSpec::OPTIONS.into(), "yes".into());

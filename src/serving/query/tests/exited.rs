@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::model::allocation::TaskPhase;
-use crate::model::node::NodeSpec;
 
 /// Reports the exit of a replica as an agent does: it stays running and ready.
 fn exit(cluster: &mut Cluster, index: u32) {
@@ -27,7 +26,6 @@ fn exit(cluster: &mut Cluster, index: u32) {
 fn a_replica_that_has_exited_is_neither_running_nor_healthy_nor_an_endpoint() {
     let mut cluster = Cluster::new(0);
     let mut spec = Node::example("n0").spec;
-    spec.attributes.insert(NodeSpec::OPTIONS.into(), "yes".into());
     cluster.apply(Command::RegisterNode { spec });
     let web = cluster.submit(&format!("{WEB}restart: {{ condition: on-failure }}\n"));
     cluster.plan();

@@ -7,9 +7,8 @@ use crate::query::tests::*;
 use crate::view::event::{EventRow, EventState};
 use crate::view::job::JobStatus;
 
-fn running(format: u32) -> (Cluster, JobId) {
+fn running() -> (Cluster, JobId) {
     let mut cluster = Cluster::new(1);
-    cluster.apply(Command::RaiseFormat { format });
     let id = cluster.submit("job: billing\nreplicas: 1\nimage: billing:1\n");
     cluster.plan();
     cluster.report(AllocStatus::Running, Health::Healthy, "");
@@ -72,7 +71,7 @@ impl Cluster {
 
 #[test]
 fn a_job_that_runs_again_remembers_until_it_has_been_quiet() {
-    let (mut cluster, id) = running(3);
+    let (mut cluster, id) = running();
     (0..14).for_each(|_| cluster.crash(1, "exit code 1", AllocStatus::Running));
     let status = cluster.status_of(&id);
     let summary = "restarted 14 times in 8 minutes; last: exit code 1";
@@ -97,7 +96,7 @@ fn a_job_that_runs_again_remembers_until_it_has_been_quiet() {
 
 #[test]
 fn counts_survive_merged_reports_and_the_placement() {
-    let (mut cluster, id) = running(3);
+    let (mut cluster, id) = running();
     cluster.crash(6, "out of memory", AllocStatus::Running);
     assert_eq!(cluster.failures_with("memory").len(), 4);
     assert_eq!(cluster.failures_with("2 more").len(), 1);
@@ -120,38 +119,24 @@ fn counts_survive_merged_reports_and_the_placement() {
 }
 
 #[test]
-fn restarts_on_an_older_agent_count_from_format_3_on() {
-    for (format, expected) in [(2, ""), (3, "restarted once; last: exit code 9")] {
-        let (mut cluster, id) = running(format);
-        cluster.report_task(AllocStatus::Running, |task| {
-            (task.restarts, task.exit_code) = (1, Some(9))
-        });
-        assert_eq!(cluster.status_of(&id).row.message, expected);
-    }
-}
-
-#[test]
-fn a_new_version_after_a_failure_is_no_restart_from_format_5_on() {
-    for (format, restarts, verb) in [(4, 1, "restarted"), (5, 0, "failed")] {
-        let mut cluster = Cluster::new(1);
-        cluster.apply(Command::RaiseFormat { format });
-        let id = cluster.submit("job: migrate\nimage: shop:1\n");
-        cluster.plan();
-        cluster.report(AllocStatus::Running, Health::Unknown, "");
-        cluster.crash(1, "exit code 3", AllocStatus::Failed);
-        cluster.plan();
-        cluster.submit("job: migrate\nimage: shop:2\n");
-        cluster.plan();
-        assert_eq!(cluster.state.live_of(&id).map(|alloc| alloc.version).max(), Some(2));
-        let status = cluster.status_of(&id);
-        let summary = format!("{verb} once; last: exit code 3 (version 1)");
-        assert_eq!((status.row.restarts, &status.incidents[0].summary), (restarts, &summary));
-    }
+fn a_new_version_after_a_failure_is_no_restart() {
+    let mut cluster = Cluster::new(1);
+    let id = cluster.submit("job: migrate\nimage: shop:1\n");
+    cluster.plan();
+    cluster.report(AllocStatus::Running, Health::Unknown, "");
+    cluster.crash(1, "exit code 3", AllocStatus::Failed);
+    cluster.plan();
+    cluster.submit("job: migrate\nimage: shop:2\n");
+    cluster.plan();
+    assert_eq!(cluster.state.live_of(&id).map(|alloc| alloc.version).max(), Some(2));
+    let status = cluster.status_of(&id);
+    let summary = "failed once; last: exit code 3 (version 1)".to_owned();
+    assert_eq!((status.row.restarts, &status.incidents[0].summary), (0, &summary));
 }
 
 #[test]
 fn a_failed_scrape_is_a_warning_while_it_lasts() {
-    let (mut cluster, id) = running(3);
+    let (mut cluster, id) = running();
     cluster.report_task(AllocStatus::Running, |task| {
         (task.phase, task.scrape_error) = (TaskPhase::Running, "answered 404".to_owned().into())
     });
@@ -166,7 +151,7 @@ fn a_failed_scrape_is_a_warning_while_it_lasts() {
 
 #[test]
 fn a_replica_that_is_being_stopped_is_not_shown_as_running() {
-    let (mut cluster, job) = running(3);
+    let (mut cluster, job) = running();
     cluster.apply(Command::StopJob { job, purge: false });
     cluster.report(AllocStatus::Running, Health::Unknown, "");
     let last = event::row(cluster.state.events_after(0).unwrap().last().unwrap());
@@ -175,7 +160,7 @@ fn a_replica_that_is_being_stopped_is_not_shown_as_running() {
 
 #[test]
 fn killed_child_processes_are_failures_without_an_exit() {
-    let (mut cluster, id) = running(3);
+    let (mut cluster, id) = running();
     let kill = |cluster: &mut Cluster| {
         cluster.now = cluster.now + Millis::from_secs(15);
         let now = cluster.now;

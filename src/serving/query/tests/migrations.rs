@@ -12,7 +12,6 @@ const WEB: &str = "job: web\nreplicas: 1\nimage: a\ndepends_on: { migrate: compl
 /// Version 1 of `web` runs, and its migration can't complete any more.
 fn blocked() -> (Cluster, JobId) {
     let mut cluster = Cluster::new(1);
-    cluster.apply(Command::RaiseFormat { format: 5 });
     let migrate = cluster.submit("job: migrate\nimage: a\n");
     cluster.plan();
     cluster.report(AllocStatus::Complete, Health::Unknown, "");

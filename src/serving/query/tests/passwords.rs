@@ -10,7 +10,7 @@ use crate::limits::JOB_VERSIONS_KEPT;
 use crate::model::allocation::{AllocReport, AllocStatus, CheckResult, Health, TaskState};
 use crate::model::incident::{ExitLog, ExitRecord};
 use crate::model::job::JobSpec;
-use crate::model::node::{Node, NodeSpec};
+use crate::model::node::Node;
 use crate::model::reason::Reason;
 use crate::model::run::RunStatus;
 use crate::model::time::Millis;
@@ -159,7 +159,6 @@ fn what_an_older_leader_has_stored_is_hidden_where_it_is_read() {
 #[test]
 fn without_its_version_only_readers_lose_a_text_and_only_what_it_quotes() {
     let mut cluster = Cluster::new(1);
-    cluster.apply(Command::RaiseFormat { format: 3 });
     let id = cluster.submit(&file("hush-1", "run"));
     cluster.plan();
     let printed = "health check failed: tried hush-1";
@@ -228,10 +227,8 @@ fn only_readers_lose_what_a_run_quotes_of_a_job_that_is_gone() {
 #[test]
 fn a_run_hides_what_an_older_leader_has_stored() {
     let mut cluster = Cluster::new(0);
-    cluster.apply(Command::RaiseFormat { format: 4 });
     let mut spec = Node::example("n0").spec;
     spec.version = "0.4.0".into();
-    spec.attributes.insert(NodeSpec::OPTIONS.into(), "yes".into());
     cluster.apply(Command::RegisterNode { spec });
     let job = cluster
         .submit("job: a\nsteps: { a: { image: a, command: ls, environment: { PW: hush-1 } } }");

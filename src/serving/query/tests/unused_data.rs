@@ -9,7 +9,7 @@ use crate::model::allocation::{AllocReport, AllocStatus, Allocation, Health, Tas
 use crate::model::backup::{BackupId, BackupItem, BackupItemKind};
 use crate::model::image::{Image, ImageConfig, ImageRef};
 use crate::model::name::JobId;
-use crate::model::node::{Node, NodeSpec, NodeState};
+use crate::model::node::{Node, NodeState};
 use crate::model::time::Millis;
 use crate::model::volume::{VolumeId, VolumeIdentity};
 use crate::model::writers::DatabaseKind;
@@ -46,9 +46,8 @@ fn container_volume(name: &str) -> VolumeId {
 
 impl Cluster {
     /// A cluster with this job running on its only node, n0.
-    fn running(format: u32, file: &str) -> Self {
+    fn running(file: &str) -> Self {
         let mut cluster = Self::new(0);
-        cluster.apply(Command::RaiseFormat { format });
         cluster.add_node("n0");
         cluster.deploy(file);
         cluster
@@ -57,7 +56,6 @@ impl Cluster {
     fn add_node(&mut self, name: &str) {
         let mut spec = Node::example(name).spec;
         spec.version = "0.4.0".into();
-        spec.attributes.insert(NodeSpec::OPTIONS.into(), "yes".into());
         self.apply(Command::RegisterNode { spec });
     }
 
@@ -181,7 +179,7 @@ fn each_kind_of_empty_replacement_is_named_in_the_plan_and_in_the_status() {
         ),
         (with("{ source: new, target: /pg, volume: { external: true } }"), "volume new, which may"),
     ] {
-        let mut cluster = Cluster::running(5, &with("'data:/pg'"));
+        let mut cluster = Cluster::running(&with("'data:/pg'"));
         let expected = format!(" on n0 {REPLACED} {replacement}");
         let planned = cluster.planned(&next);
         assert!(planned.starts_with("job db: volume data"), "{next}: {planned}");
@@ -201,20 +199,20 @@ fn a_change_that_leaves_no_data_for_an_empty_volume_gets_no_warning() {
         (with("'data:/d'"), service("db", "image: 'a:1', tmpfs: /tmp")),
         (with("'data:/d'"), with("'restored:/d', 'new:/n'")),
     ] {
-        let mut cluster = Cluster::running(5, &first);
+        let mut cluster = Cluster::running(&first);
         cluster.restore_copy("restored", "n0");
         assert_eq!(cluster.planned(&next), "", "{next}");
         cluster.submit(&next);
         assert!(!cluster.has_dropped(), "{next}");
     }
-    let mut cluster = Cluster::running(5, &service("db", "image: 'a:1'"));
+    let mut cluster = Cluster::running(&service("db", "image: 'a:1'"));
     cluster.submit(&with("'unused:/d'"));
     assert_eq!(cluster.planned(&with("'new:/d'")), "");
 }
 
 #[test]
 fn the_warning_outlasts_versions_and_a_purge_until_the_old_volume_is_removed() {
-    let mut cluster = Cluster::running(5, &with("'data:/d'"));
+    let mut cluster = Cluster::running(&with("'data:/d'"));
     cluster.submit(&with("'typo:/d'"));
     cluster.deploy(&with("'new:/d'"));
     for _ in 0..=crate::model::limits::JOB_VERSIONS_KEPT {
@@ -233,7 +231,7 @@ fn the_warning_outlasts_versions_and_a_purge_until_the_old_volume_is_removed() {
 
 #[test]
 fn a_rollback_ends_the_warning_or_causes_one() {
-    let mut cluster = Cluster::running(5, &with("'data:/d'"));
+    let mut cluster = Cluster::running(&with("'data:/d'"));
     cluster.deploy(&with("'new:/d'"));
     assert!(cluster.has_dropped());
     cluster.apply(Command::RollbackJob { job: db(), to: Some(1) });
@@ -246,7 +244,7 @@ fn a_rollback_ends_the_warning_or_causes_one() {
 
 #[test]
 fn another_service_that_writes_to_the_old_volume_ends_the_warning_and_a_reader_does_not() {
-    let mut cluster = Cluster::running(5, &with("'data:/d'"));
+    let mut cluster = Cluster::running(&with("'data:/d'"));
     cluster.deploy(&with("'new:/d'"));
     cluster.deploy(&service("reader", "image: 'a:1', volumes: ['data:/d:ro']"));
     assert!(cluster.status_warnings().contains(REPLACED));
@@ -256,7 +254,7 @@ fn another_service_that_writes_to_the_old_volume_ends_the_warning_and_a_reader_d
 
 #[test]
 fn a_job_that_was_purged_is_compared_with_the_records_of_volumes() {
-    let mut cluster = Cluster::running(5, &with("'shop_db:/d', 'shop_files:/f'"));
+    let mut cluster = Cluster::running(&with("'shop_db:/d', 'shop_files:/f'"));
     cluster.purge_db();
     let planned = cluster.planned(&with("'store_db:/d', 'store_files:/f'"));
     for name in ["db", "files"] {
@@ -269,7 +267,7 @@ fn a_job_that_was_purged_is_compared_with_the_records_of_volumes() {
 #[test]
 fn an_anonymous_volume_that_a_named_one_replaces_is_reported_until_its_removal() {
     let compose = "image: 'a:1', legacy_environment: compose";
-    let mut cluster = Cluster::running(5, &service("db", compose));
+    let mut cluster = Cluster::running(&service("db", compose));
     cluster.deploy(&service("db", &format!("{compose}, volumes: ['data:/pg']")));
     let expected = format!("the anonymous volume at /pg on n0 {REPLACED} volume data");
     assert!(cluster.status_warnings().contains(&expected), "{}", cluster.status_warnings());
@@ -281,7 +279,7 @@ fn an_anonymous_volume_that_a_named_one_replaces_is_reported_until_its_removal()
 
 #[test]
 fn another_path_or_subpath_of_a_volume_with_data_is_named_in_the_plan() {
-    let cluster = Cluster::running(5, &with("'data:/d'"));
+    let cluster = Cluster::running(&with("'data:/d'"));
     assert!(cluster.planned(&with("'data:/e'")).contains("is mounted at /e instead of /d"));
     let part = with("{ source: data, target: /d, volume: { subpath: v2 } }");
     assert!(cluster.planned(&part).contains("at /d (subpath v2) instead of /d"));
@@ -290,7 +288,7 @@ fn another_path_or_subpath_of_a_volume_with_data_is_named_in_the_plan() {
 #[test]
 fn another_data_directory_of_a_database_is_named_in_the_plan() {
     let file = |keys: &str| service("db", &format!("image: 'a:1', volumes: ['data:/d'], {keys}"));
-    let cluster = Cluster::running(5, &file("environment: { POSTGRES_DB: a, PGDATA: /d/old }"));
+    let cluster = Cluster::running(&file("environment: { POSTGRES_DB: a, PGDATA: /d/old }"));
     for (keys, new) in [
         ("environment: { PGDATA: /d/new }", "/d/new"),
         ("environment: { POSTGRES_DB: a }", "the default"),
@@ -302,21 +300,13 @@ fn another_data_directory_of_a_database_is_named_in_the_plan() {
         assert!(planned.contains(&expected), "{keys}: {planned}");
     }
     assert_eq!(cluster.planned(&file("environment: { PGDATA: /d/old/ }")), "");
-    let without_database = Cluster::running(5, &with("'data:/d'"));
+    let without_database = Cluster::running(&with("'data:/d'"));
     assert_eq!(without_database.planned(&file("environment: { PGDATA: /d/new }")), "");
 }
 
 #[test]
-fn format_4_warns_in_the_plan_and_stores_nothing() {
-    let mut cluster = Cluster::running(4, &with("'data:/d'"));
-    assert!(cluster.planned(&with("'new:/d'")).contains(REPLACED));
-    cluster.submit(&with("'new:/d'"));
-    assert!(!cluster.has_dropped());
-}
-
-#[test]
 fn only_a_volume_that_an_agent_would_create_is_new() {
-    let cluster = Cluster::running(5, &with("'data:/d'"));
+    let cluster = Cluster::running(&with("'data:/d'"));
     let next = with("'data:/d', 'new:/n', { source: x, target: /x, volume: { external: true } }");
     assert_eq!(unused_data::new_volumes(&cluster.state, &one(&next, Format::Yaml)), ["new"]);
 }
@@ -324,7 +314,7 @@ fn only_a_volume_that_an_agent_would_create_is_new() {
 #[test]
 fn a_job_whose_copy_was_removed_is_warned_of_the_one_that_is_left() {
     let file = with("'data:/d'");
-    let mut cluster = Cluster::running(5, &file);
+    let mut cluster = Cluster::running(&file);
     cluster.add_node("n1");
     cluster.restore_copy("data", "n1");
     cluster.purge_db();
@@ -348,7 +338,7 @@ fn a_respelled_volume_with_data_gets_one_warning() {
             &format!("image: 'a:1', legacy_environment: compose, volumes: ['{volume}:/pg']"),
         )
     };
-    let cluster = Cluster::running(5, &file("a_b_data"));
+    let cluster = Cluster::running(&file("a_b_data"));
     let all = submission::warnings(&cluster.state, &one(&file("a-b_data"), Format::Yaml), &[]);
     assert_eq!(all.len(), 1, "{all:?}");
     assert!(all[0].contains(REPLACED) && all[0].contains("two applications"), "{all:?}");
@@ -356,7 +346,7 @@ fn a_respelled_volume_with_data_gets_one_warning() {
 
 #[test]
 fn a_constraint_for_the_node_of_a_spare_copy_leads_to_a_choice_and_not_to_a_move() {
-    let mut cluster = Cluster::running(5, &with("'data:/d'"));
+    let mut cluster = Cluster::running(&with("'data:/d'"));
     cluster.add_node("n1");
     let keys = "image: 'a:1', volumes: ['data:/d'], placement: { require: ['node.name == n1'] }";
     let next = one(&service("db", keys), Format::Yaml);
@@ -370,8 +360,7 @@ fn a_constraint_for_the_node_of_a_spare_copy_leads_to_a_choice_and_not_to_a_move
 fn a_job_that_is_renamed_with_its_volume_is_warned_and_a_second_database_is_not() {
     let renamed = service("db", "image: 'docker.io/a:2', volumes: ['new:/d']");
     for purge in [false, true] {
-        let mut cluster =
-            Cluster::running(5, &service("old", "image: 'a:1', volumes: ['data:/d']"));
+        let mut cluster = Cluster::running(&service("old", "image: 'a:1', volumes: ['data:/d']"));
         assert_eq!(cluster.planned(&renamed), "");
         cluster.apply(Command::StopJob { job: "old".parse().unwrap(), purge });
         cluster.converge();
@@ -409,7 +398,7 @@ fn a_system_job_that_is_renamed_with_its_volume_is_warned() {
         )
     };
     for purge in [false, true] {
-        let mut cluster = Cluster::running(5, &each("old", "data"));
+        let mut cluster = Cluster::running(&each("old", "data"));
         cluster.deploy(&each("other", "full"));
         assert_eq!(cluster.planned(&each("db", "new")), "");
         cluster.apply(Command::StopJob { job: "old".parse().unwrap(), purge });
@@ -429,7 +418,7 @@ fn a_compose_service_is_compared_with_orphans_and_with_its_namesake_in_another_p
         service(name, &format!("{usual}, {keys}"))
     };
     let first = file("db", "data", "");
-    let mut cluster = Cluster::running(5, &first);
+    let mut cluster = Cluster::running(&first);
     let second = file("pg", "new", "");
     assert!(cluster.planned(&second).contains(REPLACED));
     let both = [&first, &second].map(|text| one(text, Format::Yaml));
@@ -452,7 +441,7 @@ fn the_replaced_volume_of_a_system_job_is_named() {
     let file = |mount: &str| {
         format!("{{ job: db, per: node, shutdown_delay: 0s, image: 'a:1', volumes: ['{mount}'] }}")
     };
-    let mut cluster = Cluster::running(5, &file("data:/d"));
+    let mut cluster = Cluster::running(&file("data:/d"));
     let expected = format!("volume data on n0 {REPLACED}");
     assert!(cluster.planned(&file("/srv/d:/d")).contains(&expected));
     assert!(cluster.planned(&file("new:/d")).contains(&expected));
@@ -465,7 +454,7 @@ fn the_replaced_volume_of_a_system_job_is_named() {
 
 #[test]
 fn a_host_path_that_becomes_an_empty_volume_is_named_in_the_plan() {
-    let mut cluster = Cluster::running(5, &with("'/srv/d:/d'"));
+    let mut cluster = Cluster::running(&with("'/srv/d:/d'"));
     let next = with("'data:/d'");
     let expected = "the host path /srv/d on n0 may have data, but is replaced by volume data";
     assert!(cluster.planned(&next).contains(expected), "{}", cluster.planned(&next));
@@ -479,7 +468,7 @@ fn a_host_path_that_is_replaced_by_another_is_named_once_the_job_has_run() {
     let file = |mount: &str| compose_service("db", "", mount);
     let first = file("'/srv/one/data:/d/data'");
     let second = file("'/srv/two/data:/d/data'");
-    let cluster = Cluster::running(5, &first);
+    let cluster = Cluster::running(&first);
     let planned = cluster.planned(&second);
     for part in ["/srv/one/data on n0", "by the host path /srv/two/data", "--send-files"] {
         assert!(planned.contains(part), "{planned}");
@@ -488,7 +477,6 @@ fn a_host_path_that_is_replaced_by_another_is_named_once_the_job_has_run() {
         assert_eq!(cluster.planned(&file(harmless)), "", "{harmless}");
     }
     let mut without_nodes = Cluster::new(0);
-    without_nodes.apply(Command::RaiseFormat { format: 5 });
     without_nodes.deploy(&first);
     assert_eq!(without_nodes.planned(&second), "");
 }
@@ -499,7 +487,7 @@ fn a_commit_that_renames_a_separate_application_names_its_volume() {
         let keys = format!("legacy_environment: compose, volumes: ['default.{name}_data:/pg']");
         service(&format!("{name}-db"), &format!("image: 'a:1', {keys}"))
     };
-    let cluster = Cluster::running(5, &file("wiki"));
+    let cluster = Cluster::running(&file("wiki"));
     let [wiki, docs] = ["wiki", "docs"].map(|name| one(&file(name), Format::Yaml));
     let is_owned = |job: &JobId| *job == wiki.id();
     let renamed = unused_data::of_commit(&cluster.state, &[&docs], &is_owned).concat();
@@ -518,7 +506,7 @@ fn of_several_left_volumes_the_one_that_leaves_now_is_named_or_else_all() {
         cluster.apply(Command::StopJob { job: job.parse().unwrap(), purge: false });
         cluster.converge();
     };
-    let mut cluster = Cluster::running(5, &file("k2"));
+    let mut cluster = Cluster::running(&file("k2"));
     cluster.deploy(&file("k1"));
     stop(&mut cluster, "k1-db");
     let planned = cluster.planned(&file("k3"));
@@ -539,7 +527,7 @@ fn a_renamed_application_leaves_its_anonymous_volumes_behind() {
         let keys = format!("legacy_environment: compose, labels: {{ compose.service: {key} }}");
         service(&format!("{name}-{key}"), &format!("image: 'a:1', {keys}"))
     };
-    let cluster = Cluster::running(5, &file("wiki", "db"));
+    let cluster = Cluster::running(&file("wiki", "db"));
     let owned = ["wiki-db".parse::<JobId>().unwrap()].into();
     for (name, key, is_left) in
         [("docs", "db", true), ("wiki", "db", false), ("docs", "web", false)]
@@ -551,11 +539,13 @@ fn a_renamed_application_leaves_its_anonymous_volumes_behind() {
 }
 
 #[test]
-fn a_new_volume_names_the_node_that_is_down_since_the_upgrade() {
+fn a_new_volume_names_the_node_that_is_down_since_a_restore() {
     let mut cluster = Cluster::new(0);
-    cluster.apply(Command::RaiseFormat { format: 3 });
     cluster.add_node("n0");
-    cluster.apply(Command::RaiseFormat { format: 4 });
+    let mut other = Cluster::new(0);
+    other.apply(Command::FoundCluster { cluster_id: cluster.state.cluster_id() + 1 });
+    let restored = other.state.after_restore(&cluster.state, &Default::default(), cluster.now);
+    cluster.state = restored.unwrap();
     let spec = one(&with("'data:/d'"), Format::Yaml);
     let planned = |cluster: &Cluster| submission::warnings(&cluster.state, &spec, &[]).concat();
     assert_eq!(planned(&cluster), "");
@@ -572,7 +562,7 @@ fn a_new_volume_names_the_node_that_is_down_since_the_upgrade() {
 #[test]
 fn a_dropped_anonymous_volume_stays_on_its_node_when_its_replica_leaves() {
     let compose = "image: 'a:1', legacy_environment: compose";
-    let mut cluster = Cluster::running(5, &service("db", compose));
+    let mut cluster = Cluster::running(&service("db", compose));
     let keys = format!("{compose}, tmpfs: /pg, volumes: [{{ type: volume, target: /x }}]");
     cluster.deploy(&service("db", &keys));
     cluster.add_node("n1");
@@ -585,7 +575,7 @@ fn a_dropped_anonymous_volume_stays_on_its_node_when_its_replica_leaves() {
 
 #[test]
 fn a_recovery_is_not_advised_while_it_runs() {
-    let mut cluster = Cluster::running(5, &with("'data:/pg'"));
+    let mut cluster = Cluster::running(&with("'data:/pg'"));
     cluster.add_node("n1");
     let lost = CopyId { node: "n0".parse().unwrap(), number: 0 };
     let node = lost.node.clone();
@@ -650,7 +640,7 @@ fn a_directory_keeps_its_volume_when_its_parent_is_added_or_removed() {
         (DATA, "'shop.dir.database:/d'", "'shop.dir.database:/d'"),
         (DATA, "'desk.dir.data.db:/d'", "'desk.dir.data.db:/d'"),
     ] {
-        let mut cluster = Cluster::running(4, &sent(before));
+        let mut cluster = Cluster::running(&sent(before));
         cluster.purge_db();
         let mut jobs = [one(&sent(given), Format::Yaml)];
         for _ in 0..2 {
@@ -668,7 +658,7 @@ fn sending_files_begins_and_ends_only_where_no_data_stays_behind() {
         check_directories(&cluster.state, &[spec]).err().map(|why| why.detail).unwrap_or_default()
     };
     let keys = format!("{SENDS} config: {{ /app.conf: debug }},");
-    let mut cluster = Cluster::running(4, &compose_service("db", &keys, DATA));
+    let mut cluster = Cluster::running(&compose_service("db", &keys, DATA));
     for name in ["db", "other"] {
         assert!(refusal(&cluster, name, "", HOST_DATA).contains("runs with --send-files"));
     }
@@ -679,7 +669,6 @@ fn sending_files_begins_and_ends_only_where_no_data_stays_behind() {
 
     // Without a node, nothing was written.
     let mut cluster = Cluster::new(0);
-    cluster.apply(Command::RaiseFormat { format: 4 });
     cluster.deploy(&compose_service("db", "", HOST_DATA));
     assert_eq!(refusal(&cluster, "db", SENDS, DATA), "");
     cluster.add_node("n0");
@@ -695,7 +684,7 @@ fn sending_files_begins_and_ends_only_where_no_data_stays_behind() {
 
 #[test]
 fn sending_files_is_suggested_for_a_relative_path_that_no_node_allows() {
-    let cluster = Cluster::running(4, &with(""));
+    let cluster = Cluster::running(&with(""));
     for (path, below, expected) in [("/srv/a", "/srv", 0), ("/b/a", "/b", 1), ("/b/a", "true", 0)] {
         let mounts =
             format!("{{ source: {path}, target: /d, bind: {{ create_host_path: {below} }} }}");
@@ -712,7 +701,7 @@ fn services_share_a_directory_without_a_warning_unless_it_has_a_database() {
     for (keys, mount, expected) in
         [(SENDS, DATA, false), (SENDS, "'shop_data:/d'", true), (database.as_str(), DATA, true)]
     {
-        let cluster = Cluster::running(5, &compose_service("db", keys, mount));
+        let cluster = Cluster::running(&compose_service("db", keys, mount));
         let spec = one(&compose_service("web", SENDS, mount), Format::Yaml);
         let warnings = submission::warnings(&cluster.state, &spec, &[]).concat();
         assert_eq!(warnings.contains("writes to volume"), expected, "{mount}: {warnings}");

@@ -14,13 +14,10 @@ fn file(name: &str, mount: &str, keys: &str) -> String {
 #[test]
 fn a_step_is_waiting_until_its_agent_has_the_volume() {
     use crate::model::allocation::ReportKind;
-    use crate::model::node::NodeSpec;
     use crate::state::runs::RunChange;
     let mut cluster = Cluster::new(0);
-    cluster.apply(Command::RaiseFormat { format: 5 });
     let mut spec = Node::example("n0").spec;
     spec.version = "0.4.0".into();
-    spec.attributes.insert(NodeSpec::OPTIONS.into(), "yes".into());
     cluster.apply(Command::RegisterNode { spec });
     let id = cluster.submit("{ job: a, steps: { it: { image: a, volumes: ['data:/d'] } } }");
     let (inputs, trigger, by) = Default::default();
@@ -58,7 +55,6 @@ fn a_step_is_waiting_until_its_agent_has_the_volume() {
 #[test]
 fn a_warning_says_whether_writers_share_a_copy_or_wait() {
     let mut cluster = Cluster::new(0);
-    cluster.apply(Command::RaiseFormat { format: 5 });
     cluster.apply(Command::RegisterNode { spec: Node::example("n0").spec });
     let id = cluster.submit(&file("db", "", "update: { order: start-first }"));
     cluster.plan();
@@ -89,7 +85,6 @@ fn a_warning_says_whether_writers_share_a_copy_or_wait() {
     let node = alloc.node.clone();
     let agent_id = cluster.state.node(&node).unwrap().agent_id;
     let command = Command::ReportAllocs { node, agent_id, reports: vec![report.clone()] };
-    assert_eq!(command.format(), 5);
     cluster.apply(command);
     assert!(of_status(&cluster).contains("has a MySQL database, so updates are stop-first"));
     assert!(planned(&cluster, "").contains("has a MySQL database, so the service that starts"));
@@ -112,7 +107,6 @@ fn a_warning_says_whether_writers_share_a_copy_or_wait() {
 #[test]
 fn a_job_that_gets_its_own_copy_is_not_warned_of_the_other_writer() {
     let mut cluster = Cluster::new(0);
-    cluster.apply(Command::RaiseFormat { format: 5 });
     for name in ["n0", "n1"] {
         cluster.apply(Command::RegisterNode { spec: Node::example(name).spec });
     }

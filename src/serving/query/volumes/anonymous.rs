@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use crate::model::capability::Capability;
 use crate::model::job::JobKind;
 use crate::model::name::NodeName;
 use crate::model::node::{Node, NodeState};
@@ -69,13 +68,12 @@ fn unchecked(state: &State, node: &Node, survey: &VolumeSurvey) -> Option<DrainV
     }
     let project = jobs.first()?.project.to_string();
     let jobs = Vec::from_iter(jobs.iter().take(SHOWN).map(ToString::to_string)).join(", ");
-    let can_answer =
-        node.state == NodeState::Ready && node.has_engine() && node.can(Capability::ListsVolumes);
+    let can_answer = node.state == NodeState::Ready && node.has_engine();
     let message = if can_answer {
         format!("waiting for the agent of {name} to check the anonymous volumes of {jobs}")
     } else {
         format!(
-            "the anonymous volumes of {jobs} can't be checked; start a current agent and its engine \
+            "the anonymous volumes of {jobs} can't be checked; start the agent and its engine \
              on {name}{}",
             drain_without(name)
         )

@@ -6,7 +6,6 @@ use crate::model::name::{JobId, NodeName};
 use crate::model::time::Millis;
 use crate::model::volume::VolumeUse;
 use crate::state::State;
-use crate::state::format::Rule;
 use crate::state::volumes::CopyOriginKind;
 
 /// The time for which the status of a job warns that its copy began empty beside another.
@@ -88,7 +87,7 @@ fn beside_copy<'s>(
     file: &[JobSpec],
 ) -> Option<&'s NodeName> {
     // A job with several replicas has another warning of its empty copies.
-    if !state.has(Rule::StrictCopyChoice) || !mount.writes || !spec.runs_alone() {
+    if !mount.writes || !spec.runs_alone() {
         return None;
     }
     let volume = state.volumes().get(&mount.id);

@@ -14,7 +14,6 @@ use crate::model::volume_move::{
 use crate::planner::volume_moves::{DrainedVolume, copying_moves, drained_volumes};
 use crate::query::drain::VOLUMES_SHOWN;
 use crate::state::State;
-use crate::state::format::Rule;
 use crate::state::volumes::job_in_words;
 use crate::view::time::Time;
 use crate::view::volume::{CopyRecord, VolumeCopyState};
@@ -262,18 +261,12 @@ fn overwrite_warnings(state: &State, order: &MoveOrder, members: &MoveMembers) -
     let to = &order.to;
     let mut warnings = Vec::new();
     for (volume, target) in state.outdated_targets(order, members) {
-        let remedy = match target {
-            OutdatedTarget::Kept => continue,
-            OutdatedTarget::GivenUp => String::new(),
-            OutdatedTarget::OldFormat => format!(
-                "; keeping it needs format {}, see: orch help upgrade",
-                Rule::StagedCopies.format()
-            ),
-            OutdatedTarget::OldAgent => format!("; to keep it, upgrade the agent of {to} first"),
-        };
+        if matches!(target, OutdatedTarget::Kept) {
+            continue;
+        }
         warnings.push(format!(
             "the move overwrites the outdated copy of volume {} on {to}, which is lost if the move \
-             fails{remedy}",
+             fails",
             volume.name
         ));
     }

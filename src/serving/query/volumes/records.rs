@@ -2,18 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use super::writers::{overlapping_update, second_writer, shared_copy, unenforced};
+use super::writers::{overlapping_update, second_writer, shared_copy};
 use super::{choice, constraints, history, moves, operations};
 use crate::limits::OPERATION_KEPT_MS;
 use crate::model::allocation::ReportKind;
-use crate::model::capability::Capability;
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::JobId;
 use crate::model::time::Millis;
 use crate::model::volume::{VolumeId, VolumeUse, remedies, restore_remedies, rolled_back_text};
 use crate::model::workflow::StepAction;
 use crate::planner::scheduler::refusal_when_empty;
-use crate::state::format::Rule;
 use crate::state::volumes::{CopyCondition, CopyId, OperationKind, OperationRecord, Volume};
 use crate::state::{Job, State};
 use crate::view::time::Time;
@@ -68,7 +66,7 @@ pub fn record(
             let advice = lost_copy_advice(state, id, copy);
             Some(advice.map_or_else(remedies, |text| format!("{text}; or {}", remedies())))
         } else {
-            scattered(state, id, volume).or_else(|| unchecked(state, id, copy))
+            scattered(state, id, volume)
         },
         ..CopyRecord::default()
     })
@@ -125,11 +123,8 @@ fn from_backup(state: &State, id: &VolumeId, copy: &CopyId) -> Option<String> {
     let at = last.at.to_rfc3339();
     let command = last.backup.command("restore");
     let node = if has_node { "" } else { " --node NODE" };
-    let mut text = format!("volume {name} has a backup of {at}: ");
-    if state.has(Rule::VolumeOperations) {
-        text += &format!("orch volume recover -p {}; or alone: ", state.volume_project(id));
-    }
-    Some(format!("{text}{command} {name}{node}"))
+    let recover = format!("orch volume recover -p {}", state.volume_project(id));
+    Some(format!("volume {name} has a backup of {at}: {recover}; or alone: {command} {name}{node}"))
 }
 
 /// The first thing to check if a node no longer has a copy.
@@ -170,14 +165,6 @@ fn scattered(state: &State, id: &VolumeId, volume: &Volume) -> Option<String> {
     })
 }
 
-fn unchecked(state: &State, id: &VolumeId, copy: &CopyId) -> Option<String> {
-    let node = state.node(&copy.node).filter(|node| !node.can(Capability::ChecksVolumes))?;
-    Some(format!(
-        "the agent of {} ({}) does not check before a start that volume {} is still there; upgrade it",
-        node.name, node.version, id.name
-    ))
-}
-
 /// The nodes on which a system job has no replica because of a volume.
 fn waiting_nodes(state: &State, id: &JobId, spec: &JobSpec) -> Vec<String> {
     if spec.kind != JobKind::System || !spec.has_local_data() {
@@ -216,7 +203,6 @@ pub(crate) fn of_job(state: &State, id: &JobId, job: &Job) -> (Vec<JobVolume>, V
     warnings.extend(constraints::of_job(state, id, job.spec()));
     if job.active() {
         warnings.extend(overlapping_update(state, job.spec()));
-        warnings.extend(unenforced(state, id, job.spec()));
         warnings.extend(waiting_nodes(state, id, job.spec()));
     }
     // The message of a replica that waits names the other writer, and the same remedies.

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use crate::model::allocation::{AllocStatus, ReportKind};
-use crate::model::capability::Capability;
 use crate::model::directory_volume::Directory;
 use crate::model::job::{JobKind, JobSpec, UpdateStrategy};
 use crate::model::name::{JobId, NodeName};
@@ -214,17 +213,4 @@ pub(crate) fn overlapping_update(state: &State, spec: &JobSpec) -> Option<String
             mount.directory.volume.name
         ))
     })
-}
-
-/// The warning if a replica ran on an older agent before its job got `writers: exclusive`.
-pub(crate) fn unenforced(state: &State, id: &JobId, spec: &JobSpec) -> Option<String> {
-    if !spec.tasks.iter().any(|task| task.has_exclusive_mount()) {
-        return None;
-    }
-    let mut nodes = state.live_of(id).filter_map(|alloc| state.node(&alloc.node));
-    let node = nodes.find(|node| !node.can(Capability::EnforcesWriters))?;
-    Some(format!(
-        "the agent of {} ({}) does not enforce writers: exclusive; upgrade it",
-        node.name, node.version
-    ))
 }

@@ -139,7 +139,6 @@ fn images_are_verified_limited_separated_and_repaired() {
         .map(|word| Image::of(&[("bin/busybox", busybox.as_slice()), ("code", word.as_bytes())]));
     let site = Site::start();
     only_missing_layers_are_sent(&site, &one, &two);
-    an_older_program_gets_no_pushed_image_for_its_build(&site);
     another_project_gets_nothing(&site, &two);
     each_layout_gives_the_same_image(&site);
     bad_archives_change_nothing(&site, &two);
@@ -168,21 +167,6 @@ fn only_missing_layers_are_sent(site: &Site, one: &Image, two: &Image) {
 
     site.push("web:1", two, Layout::Legacy).ok().says(&["sent 0 of 2 layers"]);
     shell.run("orch run web.yaml").ok().says(&["web version 2 is up"]);
-}
-
-fn an_older_program_gets_no_pushed_image_for_its_build(site: &Site) {
-    let post = |program: &str, path: &str, image: &str| {
-        let job =
-            format!("{{ job: app, replicas: 0, image: '{image}', legacy_environment: compose }}");
-        let headers = [("user-agent", program), ("content-type", "application/yaml")];
-        site.cluster.api().send("POST", path, &headers, job.into_bytes()).unwrap()
-    };
-    for path in ["/v1/plan", "/v1/jobs"] {
-        let reply = post("orch/0.4.0", path, "web:1");
-        assert!(reply.status == 409 && reply.text().contains("was pushed"), "{}", reply.text());
-    }
-    post("orch/0.4.0", "/v1/plan", "web:2").ok();
-    post("orch/0.5.0", "/v1/plan", "web:1").ok();
 }
 
 fn another_project_gets_nothing(site: &Site, image: &Image) {

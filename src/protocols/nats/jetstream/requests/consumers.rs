@@ -15,7 +15,6 @@ use crate::model::topic::{
     DELIVER_SUBJECT, StartAt, SubscriptionId, SubscriptionSpec, TopicRetention,
 };
 use crate::push_index::PushConsumer;
-use crate::state::format::Rule;
 use crate::state::topics::{PutMode, Subscription, SubscriptionConflict, Topic, TopicChange};
 
 impl ApiCall<'_> {
@@ -50,9 +49,6 @@ impl ApiCall<'_> {
             return not_explicit(10084);
         }
         let is_per_subject = spec.start == StartAt::LastPerSubject;
-        if is_per_subject && !self.state.has(Rule::SubjectRules) {
-            return Err(ApiError::needs_upgrade("last_per_subject"));
-        }
         let old = topic.subscription(id);
         if let Some(old) = old {
             let was = &old.spec;
@@ -148,11 +144,10 @@ impl ApiCall<'_> {
                 }
             };
         }
-        spec.is_jetstream |= self.state.has(Rule::JetStreamRules);
+        spec.is_jetstream = true;
         // One of format 3 gets JetStream's rules when it is created again.
-        let is_same = old.map(|old| {
-            SubscriptionSpec { is_jetstream: spec.is_jetstream, ..(*old).clone() } == spec
-        });
+        let is_same =
+            old.map(|old| SubscriptionSpec { is_jetstream: true, ..(*old).clone() } == spec);
         let mode = match (action, is_same) {
             ("create", Some(false)) => {
                 return Err(ApiError::new(400, 10148, "consumer already exists"));

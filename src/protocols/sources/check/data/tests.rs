@@ -10,7 +10,7 @@ use crate::env::work::Cancellation;
 use crate::files;
 use crate::jobfile::{Format, read};
 use crate::model::allocation::{AllocReport, AllocStatus, Health, TaskState};
-use crate::model::node::{Node, NodeSpec};
+use crate::model::node::Node;
 use crate::model::source::{SourceSpec, SyncRequest};
 use crate::model::time::Millis;
 use crate::model::volume::{VolumeId, VolumeIdentity};
@@ -37,10 +37,8 @@ impl CommitTrial {
     /// A source with `--separate` that has applied these files.
     fn separate(applied: &[(String, String)]) -> Self {
         let mut trial = trial();
-        trial.apply(Command::RaiseFormat { format: 5 }).unwrap();
         let mut node = Node::example("n0").spec;
         node.version = "0.4.0".into();
-        node.attributes.insert(NodeSpec::OPTIONS.into(), "yes".into());
         trial.apply(Command::RegisterNode { spec: node }).unwrap();
         let spec = Arc::new(SourceSpec { separate: true, ..SourceSpec::default() });
         trial.apply(SourceAction::Put(spec).on(&trial.id)).unwrap();

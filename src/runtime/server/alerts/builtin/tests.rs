@@ -49,7 +49,6 @@ impl Scenario {
     fn new(nodes: &[&str]) -> Self {
         let now = Timestamp(20_000 * DAY * 1000);
         let mut this = Self { state: State::default(), now, firing: BTreeMap::new() };
-        this.apply(Command::RaiseFormat { format: 3 });
         nodes.iter().for_each(|name| this.register(name));
         this
     }

@@ -22,7 +22,6 @@ use crate::model::reason::legacy;
 use crate::rpc::backup::WorkerProgress;
 use crate::rpc::v1::VolumeRequest;
 use crate::state::backups::BackupSource;
-use crate::state::format::Rule;
 use crate::volumes::list;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
@@ -210,8 +209,7 @@ impl BackupAttempt<'_> {
         general.iter().for_each(|job| queue.add_command(job));
         // An attempt that has not reached its expiry may have found that the target has lost data.
         let mut attempts = self.plan.runs.iter().skip(1).take(self.retry());
-        let may_skip =
-            state.has(Rule::BackupParts) && attempts.all(|run| run.report.expiry.is_some());
+        let may_skip = attempts.all(|run| run.report.expiry.is_some());
         let mut groups = state.backup_groups(self.plan);
         queue.retain_new(&mut groups);
         for group in groups {
@@ -261,19 +259,14 @@ impl BackupAttempt<'_> {
         }
         series.saved.extend(saved.iter().map(|one| one.backup.series.clone()));
         add_snapshot(report, &reply);
-        let can_store = self.controller.state().has(Rule::BackupParts);
         for mut changed in reply.changed.unwrap_or_default() {
             changed.paths.truncate(BACKUP_CHANGES_KEPT);
             for path in &mut changed.paths {
                 *path = one_line(&path[..path.floor_char_boundary(PATH_BYTES)]);
             }
-            if can_store {
-                report.changed.retain(|it| it.volume != changed.volume || it.node != changed.node);
-                report.changed.push(changed);
-                report.changed.truncate(BACKUP_CHANGES_KEPT);
-            } else {
-                report.warning = Some(one_line(&changed.to_string()));
-            }
+            report.changed.retain(|it| it.volume != changed.volume || it.node != changed.node);
+            report.changed.push(changed);
+            report.changed.truncate(BACKUP_CHANGES_KEPT);
         }
         self.record(report.clone(), saved).await
     }
@@ -302,7 +295,7 @@ impl BackupAttempt<'_> {
         }
     }
 
-    /// Agents of all releases end some errors with `--live`, which suits `orch volume save`. For a
+    /// Agents end some errors with `--live`, which suits `orch volume save`. For a
     /// backup, that flag would apply to all volumes, so this names the setting of one.
     async fn with_own_remedy(
         &self,
@@ -310,19 +303,13 @@ impl BackupAttempt<'_> {
         error: BackupRunError,
     ) -> BackupRunError {
         let text = error.to_string();
-        let dump = legacy::before_dump_advice(&text);
-        let Some(cause) = dump.or(legacy::before_live_advice(&text)) else { return error };
+        let Some(cause) = legacy::before_live_advice(&text) else { return error };
         let name = self.largest(group).await.unwrap_or("NAME");
-        let exclude = format!("--exclude-volume {name}");
-        BackupRunError::WithRemedy(if dump.is_some() {
-            format!("{cause}{exclude}")
-        } else {
-            format!(
-                "{cause}{} --live-volume {name}, which is only safe if its files don't change; or \
-                 leave it out with {exclude}",
-                self.plan.id.command("put")
-            )
-        })
+        BackupRunError::WithRemedy(format!(
+            "{cause}{} --live-volume {name}, which is only safe if its files don't change; or leave \
+             it out with --exclude-volume {name}",
+            self.plan.id.command("put")
+        ))
     }
 
     /// The name of a group's largest volume; none if a size is not known.

@@ -7,7 +7,6 @@ const COMPOSE: &str = "legacy_environment: compose, networks: { shop: { scope: c
 
 impl Cluster {
     fn start_command(&mut self, job: &str, node: u8) -> (AllocId, Ipv4Addr) {
-        self.apply(Command::RaiseFormat { format: 5 });
         let id = AllocId::of_command(u64::MAX);
         let edit = NetworkEdit::StartCommand(name(node), id, job.parse().unwrap());
         self.apply(NetworkChange(vec![edit]).into());

@@ -1,7 +1,6 @@
 //! Service addresses, and the names of single replicas.
 
 use super::*;
-use crate::model::capability::Capabilities;
 
 const COMPOSE: &str =
     "legacy_environment: compose, networks: { shop: { scope: cluster, aliases: [SQL] } }";
@@ -18,16 +17,6 @@ impl Cluster {
     fn change(&mut self, command: Command) {
         self.apply(command);
         self.settle();
-    }
-
-    /// Raises the format, and gives these nodes the capabilities of this release.
-    fn upgrade(&mut self, nodes: &[u8]) {
-        self.apply(Command::RaiseFormat { format: 5 });
-        for node in nodes {
-            let mut spec = self.state.node(&name(*node)).unwrap().spec.clone();
-            spec.capabilities = Some(Capabilities::of_agent());
-            self.change(Command::RegisterNode { spec });
-        }
     }
 
     /// Runs the replicas of `db` on node 2.
@@ -49,7 +38,6 @@ impl Cluster {
 #[test]
 fn each_replica_has_an_address_that_leads_to_it_or_else_to_a_ready_one() {
     let mut cluster = Cluster::new();
-    cluster.upgrade(&[1, 2, 3, 4]);
     let web = cluster.run("web", SHOP, 1).1;
     let replicas = cluster.run_db(3, COMPOSE);
     let real: Vec<_> = replicas.iter().map(|one| one.1).collect();
@@ -88,7 +76,6 @@ fn each_replica_has_an_address_that_leads_to_it_or_else_to_a_ready_one() {
 fn replicas_of_compose_are_reached_before_any_is_ready() {
     for keys in [COMPOSE.to_owned(), format!("endpoint_mode: dnsrr, {COMPOSE}")] {
         let mut cluster = Cluster::new();
-        cluster.upgrade(&[1, 2, 3, 4]);
         let web = cluster.run("web", SHOP, 1).1;
         let replicas = cluster.run_db(2, &keys);
         let real = [replicas[0].1, replicas[1].1];
@@ -110,17 +97,6 @@ fn replicas_of_compose_are_reached_before_any_is_ready() {
         assert_eq!(cluster.nodes[&2].resolve(real[0], "db", true).unwrap(), real);
         assert_eq!(cluster.nodes[&2].resolve(real[1], "db", true).unwrap(), [real[1]]);
     }
-}
-
-#[test]
-fn the_addresses_of_replicas_wait_for_format_5_and_all_agents() {
-    let mut cluster = Cluster::new();
-    cluster.run_db(2, COMPOSE);
-    assert!(cluster.state.networks().services().is_empty());
-    cluster.upgrade(&[1, 2, 3]);
-    assert!(cluster.state.networks().services().is_empty());
-    cluster.upgrade(&[4]);
-    assert_eq!(cluster.state.networks().services().len(), 2);
 }
 
 #[test]

@@ -43,7 +43,6 @@ impl AcmeSchedule {
         wanted: &BTreeMap<&HostPattern, &ProjectName>,
         now: Timestamp,
         cluster_time: Timestamp,
-        can_cancel: bool,
     ) -> Vec<(HostPattern, AcmeTask)> {
         self.plans.retain(|host, plan| table.renewable(host).is_some_and(|one| plan.is_for(one)));
         let waited = std::mem::take(&mut self.waiting);
@@ -68,17 +67,12 @@ impl AcmeSchedule {
             }
         }
         let begun = table.failures().map(|one| &one.host).chain(table.orders().map(|one| one.0));
-        let cancelled: Vec<_> = if can_cancel {
-            begun.map(|host| (host, AcmeTask::Cancel)).collect()
-        } else {
-            Vec::new()
-        };
+        let cancelled = begun.map(|host| (host, AcmeTask::Cancel));
         let expired = table
             .all()
             .filter(|one| one.origin == CertificateOrigin::Acme && one.valid_until <= now)
             .filter_map(|one| Some((one.hosts.first()?, AcmeTask::Remove)));
-        let unwanted =
-            cancelled.into_iter().chain(expired).filter(|(host, _)| !wanted.contains_key(host));
+        let unwanted = cancelled.chain(expired).filter(|(host, _)| !wanted.contains_key(host));
         let mut turns = BTreeMap::<&ProjectName, usize>::new();
         let mut next_turn = |project| {
             let turn = turns.entry(project).or_default();
@@ -149,7 +143,7 @@ mod tests {
         let wanted = of_project(&project, &hosts);
         let mut schedule = AcmeSchedule::default();
         let start = |schedule: &mut AcmeSchedule, at| -> Vec<HostPattern> {
-            let tasks = schedule.start(&table, &wanted, Timestamp(at), Timestamp(at), true);
+            let tasks = schedule.start(&table, &wanted, Timestamp(at), Timestamp(at));
             tasks.into_iter().map(|(host, _)| host).collect()
         };
         assert_eq!(start(&mut schedule, 1), hosts[..4]);
@@ -165,10 +159,10 @@ mod tests {
         let table = CertificateTable::default();
         let mut wanted = of_project(&big, &hosts[..5]);
         let mut schedule = AcmeSchedule::default();
-        schedule.start(&table, &wanted, Timestamp(1), Timestamp(1), true);
+        schedule.start(&table, &wanted, Timestamp(1), Timestamp(1));
         wanted.insert(&hosts[5], &small);
         schedule.finish(hosts[0].clone(), None);
-        let started = schedule.start(&table, &wanted, Timestamp(2), Timestamp(2), true);
+        let started = schedule.start(&table, &wanted, Timestamp(2), Timestamp(2));
         assert_eq!(started, [(hosts[5].clone(), AcmeTask::Order)]);
     }
 
@@ -185,7 +179,7 @@ mod tests {
         let start = |schedule: &mut AcmeSchedule, hosts: &[HostPattern]| -> Vec<HostPattern> {
             let project = ProjectName::default();
             let wanted = of_project(&project, hosts);
-            let tasks = schedule.start(&table, &wanted, Timestamp(1), Timestamp(1), true);
+            let tasks = schedule.start(&table, &wanted, Timestamp(1), Timestamp(1));
             tasks.into_iter().map(|(host, _)| host).collect()
         };
         assert_eq!(start(&mut schedule, &hosts), hosts[..3]);
@@ -201,7 +195,7 @@ mod tests {
             let project = ProjectName::default();
             let wanted = of_project(&project, hosts);
             let at = Timestamp(at);
-            AcmeSchedule::default().start(&table, &wanted, at, at, true).pop().map(|one| one.1)
+            AcmeSchedule::default().start(&table, &wanted, at, at).pop().map(|one| one.1)
         };
         assert_eq!(task(&one.hosts, 599), Some(AcmeTask::CheckRenewal(RenewalPlan::new(&one))));
         assert_eq!(task(&one.hosts, 600), Some(AcmeTask::Order));

@@ -17,7 +17,6 @@ use crate::model::certificate::{AcmeConfig, AcmeOrder, IssuanceFailure};
 use crate::model::expose::HostPattern;
 use crate::model::time::Timestamp;
 use crate::state::certificates::CertificateChange;
-use crate::state::format::Rule;
 use crate::state::{Command, State};
 
 /// What the tasks of one leader share.
@@ -31,8 +30,6 @@ pub(super) struct AcmeWorker {
     pub(super) answers_lock: tokio::sync::Mutex<()>,
     /// The values of the TXT records that may exist.
     pub(super) records: Mutex<BTreeSet<(HostPattern, String)>>,
-    /// Orders that the state could not take, because it was below format 3.
-    unstored: Mutex<BTreeMap<HostPattern, AcmeOrder>>,
 }
 
 impl AcmeWorker {
@@ -44,7 +41,6 @@ impl AcmeWorker {
             account_lock: tokio::sync::Mutex::new(()),
             answers_lock: tokio::sync::Mutex::new(()),
             records: Mutex::default(),
-            unstored: Mutex::default(),
         }
     }
 
@@ -68,26 +64,17 @@ impl AcmeWorker {
 
     /// All open orders.
     pub(super) fn orders(&self) -> BTreeMap<HostPattern, AcmeOrder> {
-        let mut all = self.unstored.lock().clone();
         let state = self.state();
-        all.extend(state.certificates().orders().map(|(host, one)| (host.clone(), one.clone())));
-        all
+        state.certificates().orders().map(|(host, one)| (host.clone(), one.clone())).collect()
     }
 
     /// Stores or removes the order of a host name, and updates the proxies' responses.
     pub(super) async fn set_order(
         &self,
         host: &HostPattern,
-        mut order: Option<AcmeOrder>,
+        order: Option<AcmeOrder>,
     ) -> Result<(), ProposeError> {
-        if self.state().has(Rule::AcmeOrders) {
-            self.change(CertificateChange::SetOrder(host.clone(), order.take())).await?;
-        }
-        {
-            let mut unstored = self.unstored.lock();
-            unstored.remove(host);
-            unstored.extend(order.map(|order| (host.clone(), order)));
-        }
+        self.change(CertificateChange::SetOrder(host.clone(), order)).await?;
         self.publish_answers().await
     }
 

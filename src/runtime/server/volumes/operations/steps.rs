@@ -3,9 +3,7 @@
 
 use futures::future::BoxFuture;
 
-use crate::model::capability::Capability;
 use crate::model::name::NodeName;
-use crate::model::reason::legacy;
 use crate::model::volume::VolumeIdentity;
 use crate::operation::OperationAttempt;
 use crate::rpc::AgentErrorCode;
@@ -16,8 +14,8 @@ use crate::rpc::v1::{
     VolumeRequest,
 };
 use crate::state::volumes::{
-    FoundVolume, ListedMark, OperationFault, OperationKind, OperationPhase, OperationRecord,
-    OperationResult, OperationSource, OperationStep, OperationVolume, OperationVolumeStatus,
+    FoundVolume, ListedMark, OperationFault, OperationKind, OperationRecord, OperationResult,
+    OperationSource, OperationStep, OperationVolume, OperationVolumeStatus,
 };
 use crate::volumes::inspection::id_of;
 use crate::volumes::listings::{found_volume, newest_mark, request_listing};
@@ -90,10 +88,6 @@ impl VolumeSteps<'_> {
         part.is_some_and(|part| part.status == OperationVolumeStatus::Waiting)
     }
 
-    pub(super) fn agent_can(&self, capability: Capability) -> bool {
-        self.attempt.state().node(self.node()).is_some_and(|node| node.can(capability))
-    }
-
     pub(super) async fn step(&self, step: OperationStep) -> Result<(), OperationError> {
         self.attempt.propose(step.of(self.one).into()).await
     }
@@ -111,10 +105,6 @@ impl VolumeSteps<'_> {
     /// Ends the agent's work for earlier attempts, and asks what that has done.
     pub(super) async fn inspect(&self) -> Result<VolumeFinding, OperationError> {
         let is_waiting = self.is_waiting();
-        let may_work = !is_waiting || self.one.phase == OperationPhase::Stopping;
-        if may_work && !self.agent_can(Capability::FencesVolumes) {
-            self.wait_for_lock().await?;
-        }
         let mut finding = self.list().await?;
         // The volume of a process is removed in one step, so one that is listed is whole.
         let is_kept = self.is_removal() && finding.listed.as_ref().is_some_and(|it| it.process);
@@ -122,17 +112,6 @@ impl VolumeSteps<'_> {
             finding.effect = VolumeEffect::Unchanged;
         }
         Ok(finding)
-    }
-
-    /// Returns when an agent without a fence has had the volume's lock. A receiver takes that
-    /// first, creates no volume for this identity, and writes nothing without a pass.
-    async fn wait_for_lock(&self) -> Result<(), OperationError> {
-        let identity = VolumeIdentity::created(None);
-        let probe = request(TransferAction::Receive, &self.part().volume, &identity);
-        match TransferSession::open(self.agents, self.node(), probe).await {
-            Ok(_) | Err(OperationError::Failed(_)) => Ok(()),
-            Err(busy) => Err(busy),
-        }
     }
 
     pub(super) async fn list(&self) -> Result<VolumeFinding, OperationError> {
@@ -201,30 +180,6 @@ impl VolumeSteps<'_> {
         match AgentCall::on_node(self, self.node(), kind).await?.next_frame().await? {
             Frame::Exit(_) => Ok(()),
             _ => Err(AgentCallError::NoResponse),
-        }
-    }
-
-    /// Records that the only call for a volume has not changed it, if its error proves that. An
-    /// agent with a fence is asked instead, when the record stops.
-    pub(super) async fn record_refusal(&self, error: &AgentCallError) {
-        let is_unchanged = match error {
-            AgentCallError::Reported { code, message } => {
-                *code == AgentErrorCode::Refused || legacy::is_unchanged(message)
-            }
-            AgentCallError::Session(_) => true,
-            _ => false,
-        };
-        if is_unchanged {
-            self.record_unchanged().await;
-        }
-    }
-
-    /// Like [`Self::record_refusal`], for a call that is known to have changed nothing.
-    pub(super) async fn record_unchanged(&self) {
-        let is_first = self.part().status == OperationVolumeStatus::Waiting;
-        if is_first && !self.agent_can(Capability::FencesVolumes) {
-            // Without this step, the volume only counts as changed.
-            let _ = self.step(OperationStep::Unchanged(self.place)).await;
         }
     }
 

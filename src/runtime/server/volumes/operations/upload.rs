@@ -129,10 +129,7 @@ async fn relay<E: Display>(
     match call.next_frame().await {
         Ok(Frame::Exit(_)) => {}
         Ok(_) => return Err(AgentCallError::NoResponse.into()),
-        Err(error) => {
-            steps.record_refusal(&error).await;
-            return Err(error.into());
-        }
+        Err(error) => return Err(error.into()),
     }
     drop(call);
     Ok(steps.record(steps.list().await?, OperationResult::default()).await?)

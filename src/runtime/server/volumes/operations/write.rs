@@ -6,7 +6,6 @@ use tokio::sync::watch;
 
 use super::steps::{VolumeSteps, stop_step};
 use crate::backups::{BackupRepository, BackupRepositoryError, SnapshotRestore};
-use crate::model::capability::Capability;
 use crate::model::name::NodeName;
 use crate::model::resources::ByteSize;
 use crate::model::volume::{VolumeId, VolumeIdentity};
@@ -56,10 +55,6 @@ impl<'a> VolumeWriter<'a> {
     pub(super) async fn run(&mut self, steps: &VolumeSteps<'_>) -> Result<(), OperationError> {
         let part = steps.part();
         let node = steps.node();
-        if part.source.is_some() && !steps.agent_can(Capability::ChecksVolumes) {
-            let why = format!("node {node} needs a newer agent for restores; see: orch node ls");
-            return Err(OperationError::Failed(why));
-        }
         let mut finding = steps.inspect().await?;
         steps.begin(&finding).await?;
         let mut result = OperationResult::default();
@@ -103,7 +98,6 @@ impl<'a> VolumeWriter<'a> {
             |error: &BackupRepositoryError| restore_error(error, explained(error.to_string()));
         let plan = steps.attempt.state().backup_plans().get(&from.backup).cloned();
         let Some(plan) = plan else {
-            steps.record_unchanged().await;
             let why = format!("backup {} was removed", from.backup);
             return Err(OperationError::Failed(explained(why)));
         };
@@ -151,17 +145,7 @@ impl<'a> VolumeWriter<'a> {
                     unread_count: unread.count,
                 })
             }
-            Err(error) => {
-                match &error {
-                    BackupRepositoryError::Agent(error) => steps.record_refusal(error).await,
-                    // The worker on the node may still be running.
-                    BackupRepositoryError::TargetFailed { .. }
-                    | BackupRepositoryError::TargetClosed { .. }
-                    | BackupRepositoryError::Cancelled => {}
-                    _ => steps.record_unchanged().await,
-                }
-                Err(failed(&error))
-            }
+            Err(error) => Err(failed(&error)),
         }
     }
 
@@ -212,7 +196,6 @@ impl<'a> VolumeWriter<'a> {
 
 async fn remove(steps: &VolumeSteps<'_>) -> Result<(), OperationError> {
     let Err(error) = steps.remove().await else { return Ok(()) };
-    steps.record_refusal(&error).await;
     if !error.is_passing() {
         steps.step(stop_step(&error)).await?;
     }

@@ -189,7 +189,6 @@ fn a_snapshot_is_due_each_day_once_there_are_jobs() {
 #[test]
 fn a_loss_of_data_outlasts_failed_runs_until_it_is_accepted() {
     let mut s = Scenario::new(&["n1"]);
-    s.apply(Command::RaiseFormat { format: 5 });
     let id = BackupId { project: Default::default(), name: "nightly".parse().unwrap() };
     let spec = BackupSpec::example().into();
     s.apply(BackupAction::Put { spec, sealed: RawBytes(Vec::new()), start: true }.on(&id));
@@ -205,7 +204,6 @@ fn a_loss_of_data_outlasts_failed_runs_until_it_is_accepted() {
 #[test]
 fn held_snapshots_and_a_second_writer_alert_until_the_expiry_is_accepted() {
     let mut s = Scenario::new(&["n1"]);
-    s.apply(Command::RaiseFormat { format: 5 });
     let id = BackupId { project: Default::default(), name: "nightly".parse().unwrap() };
     let plan = |s: &Scenario| s.state.backup_plans().get(&id).unwrap().clone();
     let spec = BackupSpec::example().into();
@@ -230,7 +228,6 @@ fn each_earlier_retention_holds_and_an_unknown_one_outlasts_a_run_that_holds_not
     use crate::model::time::Millis;
 
     let mut s = Scenario::new(&["n1"]);
-    s.apply(Command::RaiseFormat { format: 5 });
     let id = BackupId { project: Default::default(), name: "nightly".parse().unwrap() };
     let plan = |s: &Scenario| s.state.backup_plans().get(&id).unwrap().clone();
     let put = |s: &mut Scenario, keep: u64, keep_last: u32, start: bool| {
@@ -256,7 +253,6 @@ fn each_earlier_retention_holds_and_an_unknown_one_outlasts_a_run_that_holds_not
 #[test]
 fn a_retry_skips_what_was_saved_and_keeps_the_alert_for_changed_files() {
     let mut s = Scenario::new(&["n1"]);
-    s.apply(Command::RaiseFormat { format: 5 });
     let id = BackupId { project: Default::default(), name: "nightly".parse().unwrap() };
     let plan = |s: &Scenario| s.state.backup_plans().get(&id).unwrap().clone();
     let end = |s: &mut Scenario, report: BackupReport| {

@@ -2,13 +2,11 @@
 
 use super::Scenario;
 use crate::model::volume::VolumeId;
-use crate::state::Command;
 use crate::state::volumes::{CopyId, VolumeChange};
 
 #[test]
 fn a_replaced_volume_fires_until_it_is_removed_also_if_its_job_is_stopped() {
     let mut scenario = Scenario::new(&[]);
-    scenario.apply(Command::RaiseFormat { format: 5 });
     scenario.register("n1");
     scenario.submit("db", "replicas: 1\nvolumes: ['old:d']");
     scenario.run();

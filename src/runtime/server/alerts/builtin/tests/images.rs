@@ -5,7 +5,6 @@ use super::Scenario;
 use crate::artifacts::ImageCopies;
 use crate::model::name::ProjectName;
 use crate::model::pushed_image::{BlobDigest, ImageManifest};
-use crate::state::format::Rule;
 use crate::state::{Command, ImageChange};
 
 /// Pushes an image of one layer as `app:1`; returns its config digest.
@@ -46,7 +45,6 @@ fn holds(s: &mut Scenario, config: BlobDigest, found: usize, unreachable: usize)
 #[test]
 fn an_image_is_lost_only_if_all_servers_have_answered() {
     let mut s = Scenario::new(&[]);
-    s.apply(Command::RaiseFormat { format: Rule::PushedImages.format() });
     let config = push(&mut s, "one");
     assert_eq!(holds(&mut s, config, 2, 1), (false, false));
     assert_eq!(holds(&mut s, config, 1, 0), (false, true));

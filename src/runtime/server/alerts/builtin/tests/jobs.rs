@@ -36,7 +36,6 @@ fn a_new_cluster_and_a_slow_first_start_are_quiet() {
 #[test]
 fn a_successor_that_cannot_start_is_down_once_its_source_has_stopped_the_old_service() {
     let mut s = Scenario::new(&["n1"]);
-    s.apply(Command::RaiseFormat { format: 5 });
     let id = SourceId::parse_relative(&Default::default(), "git").unwrap();
     s.apply(SourceAction::Put(SourceSpec::default().into()).on(&id));
     for keys in ["old, replicas: 0", "web, replicas: 1, depends_on: { migrate: completed }"] {

@@ -7,12 +7,10 @@ use super::{Scenario, web};
 use crate::model::reason::Reason;
 use crate::model::release::ReleaseId;
 use crate::state::Command;
-use crate::state::format::FORMAT;
 use crate::state::releases::{ReleaseChange, ReleaseSubmission};
 
 fn running_web() -> Scenario {
     let mut scenario = Scenario::new(&["n1"]);
-    scenario.apply(Command::RaiseFormat { format: FORMAT });
     scenario.submit("v1", "replicas: 1");
     scenario.run();
     scenario

@@ -24,7 +24,6 @@ fn found(node: &str) -> FoundVolume {
 #[test]
 fn a_copy_that_returns_after_a_restore_has_an_alert_until_it_is_removed() {
     let mut scenario = Scenario::new(&["n1", "n2"]);
-    scenario.apply(Command::RaiseFormat { format: 5 });
     let restore = |node: &str| -> Command {
         VolumeChange::Restored { node: node.parse().unwrap(), volume: found(node) }.into()
     };

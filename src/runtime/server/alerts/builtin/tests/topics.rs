@@ -40,7 +40,6 @@ fn a_missing_topic_an_old_message_and_a_dead_letter_each_fire() {
 #[test]
 fn a_filling_topic_and_project_fire_before_a_refusal_does() {
     let mut s = Scenario::new(&["n1"]);
-    s.apply(crate::state::Command::RaiseFormat { format: 4 });
     let topic = TopicId::new(&web().project, "a").unwrap();
     let spec = TopicSpec { max_messages: Some(5), ..TopicSpec::named("a") }.into();
     s.apply(TopicChange::Put { topic: topic.clone(), spec, mode: PutMode::Create }.into());
