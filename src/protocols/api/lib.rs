@@ -58,6 +58,7 @@ mod logs;
 mod networks;
 mod nodes;
 mod notifications;
+mod old_clients;
 mod one_off;
 mod operations;
 mod page;

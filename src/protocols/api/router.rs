@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::http::{HeaderMap, Method, StatusCode, Uri, header};
-use axum::middleware::from_fn_with_state;
+use axum::middleware::{from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Router};
 use futures::future::BoxFuture;
@@ -14,6 +14,7 @@ use utoipa_axum::PathItemExt;
 use super::RESOURCES;
 use super::authorize::{self, Guard};
 use super::live::LiveHub;
+use super::old_clients;
 use super::program::Upgrades;
 use crate::control::{Context, Problem};
 use crate::http::audit::{self, Recording, RecordingRule};
@@ -93,6 +94,7 @@ pub fn router(context: Context, upgrades: Option<Upgrades>, added: &[Resources])
         .layer(Extension(Arc::new(RestParts { live: LiveHub::default(), upgrades })))
         .layer(CatchPanicLayer::custom(request_metrics::after_panic))
         .layer(from_fn_with_state(guard, authorize::check))
+        .layer(from_fn(old_clients::refuse))
         .layer(from_fn_with_state((context.clone(), rule), audit::record))
         .layer(from_fn_with_state(context.clone(), credentials::identify))
         .layer(from_fn_with_state(context.clone(), request_metrics::measure))

@@ -133,6 +133,7 @@ pub const PROBLEMS: &[(&str, u16, &str)] = &[
     ("precondition_failed", 412, "Precondition failed"),
     ("invalid", 422, "Invalid request"),
     ("bad_request", 400, "Invalid parameter or header"),
+    ("client_too_old", 400, "Command line too old for the servers"),
     ("too_large", 413, "Limit exceeded"),
     ("key_reused", 422, "Idempotency-Key already used for another request"),
     ("name_taken", 409, "Name already taken"),

@@ -87,3 +87,27 @@ async fn the_document_is_served_and_whole() {
     assert_eq!(ids.len(), documented().len());
     assert_eq!(ids.iter().collect::<BTreeSet<_>>().len(), ids.len());
 }
+
+#[tokio::test]
+async fn an_old_command_line_is_refused_except_for_an_upgrade() {
+    let api = TestApi::start().await;
+    for release in ["0.1.0", "0.2.0", "0.3.0", "0.4.0"] {
+        let program = format!("orch/{release}");
+        let headers = [("user-agent", program.as_str())];
+        let detail = api.send("GET", "/v1/jobs", &headers, "").await.problem(400, "client_too_old");
+        let expected = format!("this is orch {release}, and the servers run ");
+        assert!(detail.starts_with(&expected), "{detail}");
+        for (method, path) in [
+            ("GET", "/v1/servers"),
+            ("GET", "/v1/servers/self/program"),
+            ("PUT", "/v1/servers/self/program"),
+            ("POST", "/v1/servers/self/program/start"),
+        ] {
+            let reply = api.send(method, path, &headers, "").await;
+            assert!(!reply.text().contains("client_too_old"), "{method} {path}");
+        }
+    }
+    for program in ["orch/0.5.0", "orch/0.10.0", "orch/0.4.0-script", "curl/0.4.0"] {
+        api.send("GET", "/v1/jobs", &[("user-agent", program)], "").await.ok();
+    }
+}

@@ -34,8 +34,8 @@ pub fn node(name: &str) -> NodeSpec {
         runtimes: ["process".to_owned()].into(),
         volume_roots: Vec::new(),
         port_range: (20_000, 32_000),
-        version: "0.1.0".into(),
-        capabilities: None,
+        version: "0.5.0".into(),
+        capabilities: Some(orch::model::capability::Capabilities::of_agent()),
     }
 }
 

@@ -1,7 +1,6 @@
 //! Nodes are lost and come back; who decides it is the planner, who notices is this room.
 
 use orch::model::allocation::{AllocStatus, Assignment};
-use orch::model::capability::Capabilities;
 use orch::model::node::{NodeSpec, NodeState};
 use orch::model::time::Millis;
 use orch::server::Config;
@@ -9,7 +8,7 @@ use orch::state::{Command, State, codec};
 use tonic::Code;
 
 use super::fake_agent::{FakeAgent, node, running};
-use super::{config, one};
+use super::{config, one, within};
 
 fn impatient() -> Config {
     Config { node_timeout: Millis(8_000), heartbeat: Millis(50), ..config() }
@@ -78,28 +77,66 @@ async fn what_fits_nowhere_is_placed_when_a_node_comes() {
     server.state(|state| state.allocs().count() == 3).await;
 }
 
+fn too_old(name: &str) -> NodeSpec {
+    NodeSpec { version: "0.4.0".into(), capabilities: None, ..node(name) }
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn a_heartbeat_adds_missing_capabilities_and_an_older_agent_removes_them() {
+async fn an_old_agent_is_refused_and_its_node_keeps_its_work_until_a_later_one_adopts_it() {
     let server = one(config()).await;
-    server.state(|state| state.format() >= 5).await;
-    let older = node("n1");
-    let sent = Some(Capabilities::of_agent());
-    let stored = |state: &State| state.node(&older.name).unwrap().capabilities.clone();
-    let spec = NodeSpec { capabilities: sent.clone(), ..older.clone() };
-    let agent = FakeAgent::attach(&server.addr, &spec).await.unwrap();
-    server.state(|state| stored(state) == sent).await;
+    let old = too_old("n1");
+    let mut agent = FakeAgent::attach(&server.addr, &node("n1")).await.unwrap();
+    agent.sync().await;
+    server.run(1).await;
+    let order = agent.order_to_run().await;
+    let sequence = agent.report(&[running(&order)]).await;
+    agent.acknowledged(sequence).await;
+    drop(agent);
 
-    // The row of a node that has registered below format 5.
-    server.propose(Command::RegisterNode { spec: older.clone() }).await;
-    server.state(|state| stored(state).is_none()).await;
-    let heartbeats = agent.live();
-    server.state(|state| stored(state) == sent).await;
+    let text = "n1 runs 0.4.0; these servers need 0.5.0 or newer; install the package on n1; its \
+                tasks keep running";
+    // The first attempts may precede the end of the stream.
+    let state = within(async {
+        loop {
+            let refused = FakeAgent::attach(&server.addr, &old).await.err().unwrap();
+            assert_eq!((refused.code(), refused.message()), (Code::PermissionDenied, text));
+            let state = server.consensus.views().borrow().state.clone();
+            if state.node(&old.name).unwrap().blocking_fault() == Some(text) {
+                return state;
+            }
+        }
+    })
+    .await;
+    assert_eq!(state.node(&old.name).unwrap().state, NodeState::Ready);
+    assert!(state.alloc(order.id).unwrap().available());
 
-    heartbeats.abort();
-    let _ = heartbeats.await;
-    let _agent =
-        FakeAgent::attach(&server.addr, &NodeSpec { version: "0.4.0".into(), ..older.clone() })
-            .await
-            .unwrap();
-    server.state(|state| stored(state).is_none()).await;
+    let mut new = FakeAgent::attach(&server.addr, &node("n1")).await.unwrap();
+    let sync = new.sync().await;
+    assert_eq!((sync.run.len(), sync.stop.len()), (1, 0));
+    server.state(|state| state.node(&old.name).unwrap().is_schedulable()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_node_of_an_old_agent_is_lost_only_when_its_attempts_end() {
+    let server = one(Config { node_timeout: Millis(1_500), ..impatient() }).await;
+    let old = too_old("n1");
+    // The row of `n2` is the later one, so `n1` would be lost with it or before.
+    let silent = too_old("n2");
+    for spec in [old.clone(), silent.clone()] {
+        server.propose(Command::RegisterNode { spec }).await;
+    }
+    let is_lost =
+        |state: &State, spec: &NodeSpec| state.node(&spec.name).unwrap().state == NodeState::Lost;
+    let attempts = async {
+        loop {
+            assert!(FakeAgent::attach(&server.addr, &old).await.is_err());
+            tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+        }
+    };
+    let state = tokio::select! {
+        state = server.state(|state| is_lost(state, &silent)) => state,
+        never = attempts => never,
+    };
+    assert!(!is_lost(&state, &old));
+    server.state(|state| is_lost(state, &old)).await;
 }

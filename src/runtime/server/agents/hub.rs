@@ -41,6 +41,7 @@ const TURN_INTERVAL: Duration = Duration::from_millis(2);
 /// An agent's last heartbeat, with the usage of its host.
 #[derive(Debug, Clone)]
 pub(crate) struct LastHeartbeat {
+    /// In the future for an agent that is refused as too old.
     pub(crate) at: Instant,
     pub(crate) stats: Option<v1::NodeStats>,
 }
@@ -95,6 +96,8 @@ pub(crate) enum HubEvent {
     Connect(Box<RegisteredAgent>, oneshot::Sender<Result<u64, Status>>),
     /// A stream has ended, with a status for the agent if it still listens.
     Disconnect { node: NodeName, stream_id: u64, status: Status },
+    /// An agent was refused as too old, and counts as alive until its next attempt is due.
+    Refused { node: NodeName, due: Instant },
     /// A request for a session with an agent.
     Open {
         node: NodeName,
@@ -461,6 +464,7 @@ impl AgentHub {
                     self.end_stream(&node, status);
                 }
             }
+            HubEvent::Refused { node, due } => self.record_refused(node, due, view),
             HubEvent::Open { node, request, reply } => {
                 // The agent has to know the allocation first.
                 self.send_changes(view, &node);
@@ -479,6 +483,18 @@ impl AgentHub {
                 let _ = reply.send(waiting.filter(|arrival| !arrival.is_closed()));
             }
         }
+    }
+
+    fn record_refused(&mut self, node: NodeName, due: Instant, view: &View) {
+        let is_ready = view.state.node(&node).is_some_and(|known| known.state == NodeState::Ready);
+        if self.term.is_none() || !is_ready || self.streams.contains_key(&node) {
+            return;
+        }
+        let (_, last_heartbeat) = watch::channel(LastHeartbeat { at: due, stats: None });
+        let peer = AgentPeer { last_heartbeat, connected: false, reconnection: None };
+        self.peers.send_modify(|peers| {
+            peers.insert(node, peer);
+        });
     }
 
     fn connect(&mut self, attach: RegisteredAgent, view: &View) -> Result<u64, Status> {

@@ -16,5 +16,6 @@ pub(crate) mod reports;
 pub(crate) mod service;
 pub(crate) mod sessions;
 pub(crate) mod stream;
+pub(crate) mod too_old;
 pub(crate) mod usage;
 pub(crate) mod validate;

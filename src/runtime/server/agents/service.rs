@@ -12,7 +12,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::hub::{HubEvent, LastHeartbeat, RegisteredAgent};
 use super::stream::{self, AgentReader};
-use super::{leave, removable, sessions, validate};
+use super::{leave, removable, sessions, too_old, validate};
 use crate::auth::members::GrpcCaller;
 use crate::consensus::{Consistency, Leadership, ProposeError};
 use crate::handle::Inner;
@@ -123,7 +123,15 @@ impl AgentService {
     /// Registers the node as described by its agent, and waits until this server has applied it.
     async fn register(&self, spec: NodeSpec, term: u64) -> Result<(), Status> {
         let state = self.inner.consensus.views().borrow().state.clone();
-        let spec = state.stored_spec(spec);
+        let own = state.node(&spec.name).filter(|node| node.agent_id == spec.agent_id);
+        if own.is_some_and(|node| too_old::is_refused(node)) {
+            let command = Command::SetNodeFault { node: spec.name.clone(), fault: None };
+            self.inner
+                .consensus
+                .propose_one_in_term(term, command.into())
+                .await
+                .map_err(from_propose)?;
+        }
         let known = state
             .node(&spec.name)
             .is_some_and(|node| node.state == NodeState::Ready && node.spec == spec);
@@ -180,6 +188,10 @@ impl v1::agents_server::Agents for AgentService {
             let view = self.inner.consensus.views().borrow().state.clone();
             validate::unmixed_nodes(&view, &spec)?;
             validate::node_ownership(&view, &self.inner.peers.borrow(), &spec, hello.renamed)?;
+        }
+        if spec.capabilities.is_none() {
+            let refused = too_old::refuse_agent(&self.inner, &spec, leadership.term);
+            return Err(while_busy(&self.inner, refused).await);
         }
         let fetches_images = hello.fetches_images;
         while_busy(&self.inner, self.register(spec.clone(), leadership.term)).await?;

@@ -208,6 +208,12 @@ pub const RULES: &[BuiltinRule] = {
             "a proxy is lost, or a service's last one has left",
         ),
         warning(
+            "ProxyTooOld",
+            10,
+            State(automation::old_proxies),
+            "the servers refuse the reports of a proxy because of its release",
+        ),
+        warning(
             "NodeDegraded",
             30,
             State(automation::degraded_nodes),

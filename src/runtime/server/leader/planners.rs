@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::offers::OfferExchange;
 use crate::agents::hub::{AgentPeers, HubEvent, ImageFetchResult};
+use crate::agents::too_old;
 use crate::agents::usage::MISSED_HEARTBEATS;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
 use crate::consensus::{Consensus, Leadership, View};
@@ -91,7 +92,9 @@ impl PlanningLoop {
     /// Plans until the state can no longer be followed, or the future is dropped.
     async fn lead(&mut self, term: u64, suspend_detector: &SuspendDetector) {
         let grace = self.config.node_timeout.as_duration();
-        let mut liveness = Liveness { since: Instant::now(), grace, connected: 0, busy_at: None };
+        let retry_interval = too_old::retry_interval(&self.consensus);
+        let mut liveness =
+            Liveness { since: Instant::now(), grace, connected: 0, busy_at: None, retry_interval };
         let mut suspect = BTreeSet::new();
         let mut suspect_until = Instant::now();
         let mut views = self.consensus.views();
@@ -352,6 +355,8 @@ struct Liveness {
     connected: usize,
     /// Agents without a stream may have tried in vain to get one until then.
     busy_at: Option<Instant>,
+    /// The further grace for a node whose agent may be too old, and so only tries now and then.
+    retry_interval: Duration,
 }
 
 impl Liveness {
@@ -384,7 +389,9 @@ impl Liveness {
                 // It has just registered, or was ready before this term.
                 None => {
                     let ready_for = time.since(node.state_since).as_duration();
-                    ready_for.min(leading.saturating_sub(self.grace))
+                    let may_be_old = node.capabilities.is_none();
+                    let retry = if may_be_old { self.retry_interval } else { Duration::ZERO };
+                    ready_for.min(leading.saturating_sub(self.grace + retry))
                 }
             };
             let is_connected = peer.is_some_and(|peer| peer.connected);
@@ -404,7 +411,8 @@ fn millis(duration: Duration) -> Millis {
 mod tests {
     use super::*;
     use crate::agents::hub::{AgentPeer, LastHeartbeat};
-    use crate::model::node::Node;
+    use crate::model::capability::Capabilities;
+    use crate::model::node::{Node, NodeSpec};
     use crate::state::Stamp;
 
     const TIME: Timestamp = Timestamp(1_000_000);
@@ -420,7 +428,9 @@ mod tests {
         oldest_first.sort_by_key(|(_, age)| std::cmp::Reverse(*age));
         for (index, (name, age)) in (1..).zip(oldest_first) {
             let stamp = Stamp { index, at: TIME - Millis::from_secs(age) };
-            let command = Command::RegisterNode { spec: Node::example(name).spec };
+            let capabilities = (name != "old").then(Capabilities::of_agent);
+            let spec = NodeSpec { capabilities, ..Node::example(name).spec };
+            let command = Command::RegisterNode { spec };
             assert_eq!(state.apply(stamp, &command.into()).reply, Ok(Reply::Done));
         }
         state
@@ -443,6 +453,7 @@ mod tests {
             grace: seconds(10),
             connected: 0,
             busy_at: None,
+            retry_interval: seconds(3),
         };
         liveness
             .heartbeat_ages(state, &peers_with_ages(now, peers), now, TIME)
@@ -460,6 +471,12 @@ mod tests {
     }
 
     #[test]
+    fn a_new_leader_also_waits_for_the_next_attempt_of_an_old_agent() {
+        let state = nodes(&[("n1", 900), ("old", 900)]);
+        assert_eq!(silence(15, &state, &[]), [("n1".to_owned(), 5), ("old".to_owned(), 2)]);
+    }
+
+    #[test]
     fn a_node_is_silent_since_it_answered_or_registered() {
         let state = nodes(&[("n1", 900), ("n2", 2), ("n3", 900)]);
         let expected = [("n1".to_owned(), 7), ("n2".to_owned(), 2), ("n3".to_owned(), 590)];
@@ -469,7 +486,13 @@ mod tests {
     #[test]
     fn the_grace_period_lasts_while_agents_arrive() {
         let since = Instant::now();
-        let mut liveness = Liveness { since, grace: seconds(10), connected: 0, busy_at: None };
+        let mut liveness = Liveness {
+            since,
+            grace: seconds(10),
+            connected: 0,
+            busy_at: None,
+            retry_interval: seconds(3),
+        };
         let graces = [(3, 1000), (20, 2000), (30, 2010), (500, 5000)].map(|(at, connected)| {
             liveness.observe_agents(connected, since + seconds(at));
             liveness.grace.as_secs()
@@ -485,7 +508,13 @@ mod tests {
         peers.get_mut(&"n2".parse::<NodeName>().unwrap()).unwrap().connected = false;
         let since = now - seconds(140);
         let busy_at = Some(now - seconds(2));
-        let liveness = Liveness { since, grace: seconds(10), connected: 0, busy_at };
+        let liveness = Liveness {
+            since,
+            grace: seconds(10),
+            connected: 0,
+            busy_at,
+            retry_interval: seconds(3),
+        };
         let ages = liveness.heartbeat_ages(&state, &peers, now, TIME);
         assert_eq!(ages.map(|(_, age)| age.as_secs()).collect::<Vec<_>>(), [50, 2, 10]);
     }

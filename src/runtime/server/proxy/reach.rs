@@ -10,12 +10,13 @@ use std::time::Duration;
 
 use super::reports::{ProxyReports, ReceivedReport};
 use super::{route_problems, urls};
+use crate::agents::too_old;
 use crate::env::fault;
 use crate::limits::PROXY_CONFIRM_MS;
 use crate::model::cluster_network::{HOST_ATTRIBUTE, PROXY_ATTRIBUTE};
 use crate::model::expose::ExposeSpec;
 use crate::model::job::JobSpec;
-use crate::model::name::{GroupName, JobId, PortName};
+use crate::model::name::{GroupName, JobId, NodeName, PortName};
 use crate::model::node::{Node, NodeState};
 use crate::model::proxy::{PortReport, ProxyStatus};
 use crate::model::time::Timestamp;
@@ -33,7 +34,7 @@ const LINK_REMEDY: &str = "check that it runs, and reaches port 7401 of all serv
 enum ReachProblem {
     /// No agent gives the proxy's host access to cluster networks.
     NoAccess,
-    /// No such agent was found, but the proxy or an agent is too old to identify its host.
+    /// No such agent was found, but the proxy or an agent has not identified its host.
     UnknownAccess,
     /// The node on the proxy's host takes no part in cluster networks.
     NodeFault { node: String, why: String },
@@ -53,10 +54,9 @@ impl ReachProblem {
             Self::NoAccess => {
                 format!("proxy {proxy} can't reach {jobs} over cluster networks; {ACCESS_REMEDY}")
             }
-            Self::UnknownAccess => format!(
-                "proxy {proxy} may not reach {jobs} over cluster networks; {ACCESS_REMEDY}; to be \
-                 sure, upgrade proxies and agents"
-            ),
+            Self::UnknownAccess => {
+                format!("proxy {proxy} may not reach {jobs} over cluster networks; {ACCESS_REMEDY}")
+            }
             Self::NodeFault { node, why } => format!(
                 "proxy {proxy} can't reach {jobs} over cluster networks (node {node}: {why}); \
                  see: orch network status"
@@ -120,6 +120,8 @@ impl ProxyKnowledge {
 pub struct ProxyReach<'s> {
     state: &'s State,
     proxies: Vec<ProxyKnowledge>,
+    /// The releases of those whose reports are refused.
+    refused: BTreeMap<NodeName, String>,
     /// Only URLs need it.
     certified: OnceLock<CoveredHosts<'s>>,
 }
@@ -168,7 +170,12 @@ impl<'s> ProxyReach<'s> {
                 pending: after(age.min(first_at.elapsed())),
             });
         }
+        let refused = reports.refused();
         for record in reports.unreported(state) {
+            // It has its own warning, and nothing should wait for its confirmation.
+            if refused.contains_key(&record.name) {
+                continue;
+            }
             let is_lost = record.state == NodeState::Lost;
             proxies.push(ProxyKnowledge {
                 name: record.name.to_string(),
@@ -179,7 +186,7 @@ impl<'s> ProxyReach<'s> {
                 pending: if is_lost { Confirmation::Overdue } else { after(reports.age()) },
             });
         }
-        Self { state, proxies, certified: OnceLock::new() }
+        Self { state, proxies, refused, certified: OnceLock::new() }
     }
 
     fn serving(&self, exposed: &ExposeSpec) -> Vec<&ProxyKnowledge> {
@@ -290,6 +297,11 @@ impl<'s> ProxyReach<'s> {
                 own.extend(route_problems::unshared(report, route));
             }
         }
+        for (name, version) in &self.refused {
+            let refusal = too_old::refusal(name.as_str(), version);
+            let sentence = format!("proxy {refusal}; it still gets routes");
+            sentences.entry(name.to_string()).or_default().push(sentence);
+        }
         sentences
     }
 }
@@ -305,7 +317,7 @@ fn changed_job(event: &Event) -> Option<&JobId> {
     }
 }
 
-/// Whether a node is on the host of a proxy. Releases up to 0.4 only have names and addresses.
+/// Whether a node is on the host of a proxy. Without both IDs, names and addresses decide.
 fn is_beside(proxy: &ProxyStatus, node: &Node) -> bool {
     if let Some(own) = &proxy.host_id
         && let Some(other) = node.attributes.get(HOST_ATTRIBUTE)

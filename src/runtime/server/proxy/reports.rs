@@ -20,7 +20,6 @@ use crate::model::job::JobSpec;
 use crate::model::name::NodeName;
 use crate::model::node::NodeState;
 use crate::model::proxy::{ProxyRecord, ProxyStatus};
-use crate::state::format::Rule;
 use crate::state::proxies::ProxyChange;
 use crate::state::{Command, Request, State};
 
@@ -35,6 +34,8 @@ pub(super) struct ReceivedReport {
     /// When the first report of the same process arrived.
     pub(super) first_at: Instant,
     pub(super) status: ProxyStatus,
+    /// The proxy is too old. Its report only shows that it runs.
+    is_refused: bool,
 }
 
 /// The recent reports of proxies. Clones share them.
@@ -77,14 +78,23 @@ impl ProxyReports {
     }
 
     pub(super) fn received(&self) -> Vec<ReceivedReport> {
-        self.recent().values().filter(|report| !report.status.has_left).cloned().collect()
+        let is_valid = |report: &&ReceivedReport| !report.status.has_left && !report.is_refused;
+        self.recent().values().filter(is_valid).cloned().collect()
     }
 
-    /// The proxies of the state that have not signed off, and of which this server has no report.
+    /// The release of each proxy that runs, and whose reports are refused.
+    pub(super) fn refused(&self) -> BTreeMap<NodeName, String> {
+        let reports = self.recent();
+        let refused = reports.iter().filter(|(_, one)| one.is_refused && !one.status.has_left);
+        refused.map(|(name, one)| (name.clone(), one.status.version.clone())).collect()
+    }
+
+    /// The proxies of the state that have not signed off, and of which this server has accepted no
+    /// report.
     pub(crate) fn unreported<'s>(&self, state: &'s State) -> Vec<&'s Arc<ProxyRecord>> {
         let reports = self.recent();
         let expected = state.proxies().all().filter(|proxy| proxy.state != NodeState::Left);
-        expected.filter(|proxy| !reports.contains_key(&proxy.name)).collect()
+        expected.filter(|proxy| reports.get(&proxy.name).is_none_or(|one| one.is_refused)).collect()
     }
 
     /// The names of the proxies whose counts a check of this job needs.
@@ -101,6 +111,15 @@ impl ProxyReports {
     }
 
     pub(super) fn put(&self, name: NodeName, report: ProxyStatus) {
+        self.insert(name, report, false);
+    }
+
+    /// Notes that a proxy which is too old runs, so that it is named instead of becoming lost.
+    pub(super) fn put_refused(&self, name: NodeName, report: ProxyStatus) {
+        self.insert(name, report, true);
+    }
+
+    fn insert(&self, name: NodeName, report: ProxyStatus, is_refused: bool) {
         let mut reports = self.latest.lock();
         let at = Instant::now();
         let same = reports.get(&name).filter(|known| known.status.started_at == report.started_at);
@@ -108,7 +127,7 @@ impl ProxyReports {
         // A report may be overtaken by the last one.
         let is_outdated = same.is_some_and(|known| known.status.has_left);
         if !is_outdated && (reports.contains_key(&name) || reports.len() < PROXIES_MAX) {
-            reports.insert(name, ReceivedReport { at, first_at, status: report });
+            reports.insert(name, ReceivedReport { at, first_at, status: report, is_refused });
             self.arrived.notify_one();
         }
     }
@@ -117,16 +136,14 @@ impl ProxyReports {
     pub(super) fn changes(&self, state: &State, has_listened: bool) -> Vec<ProxyChange> {
         let table = state.proxies();
         let mut changes = Vec::new();
-        for proxy in self.unreported(state) {
-            if has_listened && proxy.state == NodeState::Ready {
+        for proxy in table.all().filter(|proxy| proxy.state == NodeState::Ready) {
+            if has_listened && !self.recent().contains_key(&proxy.name) {
                 changes.push(ProxyChange::SetState(proxy.name.clone(), NodeState::Lost));
             }
         }
         let is_full = table.all().nth(PROXIES_MAX).is_some();
         for (name, ReceivedReport { status: report, .. }) in self.recent().iter() {
-            if state.has(Rule::Capabilities)
-                && table.get(name).is_some_and(|known| known.capabilities != report.capabilities)
-            {
+            if table.get(name).is_some_and(|known| known.capabilities != report.capabilities) {
                 let capabilities = report.capabilities.clone();
                 changes.push(ProxyChange::SetCapabilities(name.clone(), capabilities));
             }
@@ -183,8 +200,7 @@ impl Controller for ProxyTracker {
                 changes.extend(lookups.changes(&state, &self.proxies));
                 let requests: Vec<Request> =
                     changes.into_iter().map(|one| Command::from(one).into()).collect();
-                if state.has(Rule::ProxyRecords)
-                    && !requests.is_empty()
+                if !requests.is_empty()
                     && let Err(error) =
                         self.consensus.propose_in_term(context.term, &requests).await
                 {
@@ -232,13 +248,26 @@ mod tests {
     }
 
     #[test]
-    fn the_record_follows_the_reported_capabilities_from_format_5_on() {
+    fn a_refused_proxy_is_recorded_without_capabilities_and_is_lost_only_when_it_is_silent() {
+        let mut state = State::default();
+        let name: NodeName = "p1".parse().unwrap();
+        stored_after(&mut state, Some(Capabilities::of_proxy()));
+        let reports = ProxyReports::default();
+        reports.put_refused(name.clone(), ProxyStatus::default());
+        for change in reports.changes(&state, true) {
+            apply(&mut state, change.into());
+        }
+        let record = state.proxies().get(&name).unwrap();
+        assert_eq!((record.state, &record.capabilities), (NodeState::Ready, &None));
+        assert!(reports.all().is_empty() && reports.unreported(&state).len() == 1);
+        let silent = ProxyReports::default().changes(&state, true);
+        assert!(matches!(silent[..], [ProxyChange::SetState(_, NodeState::Lost)]));
+    }
+
+    #[test]
+    fn the_record_follows_the_reported_capabilities() {
         let mut state = State::default();
         let sent = Some(Capabilities::of_proxy());
-        apply(&mut state, Command::RaiseFormat { format: 4 });
-        assert_eq!(stored_after(&mut state, sent.clone()), None);
-        apply(&mut state, Command::RaiseFormat { format: 5 });
         assert_eq!(stored_after(&mut state, sent.clone()), sent);
-        assert_eq!(stored_after(&mut state, None), None);
     }
 }

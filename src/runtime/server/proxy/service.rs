@@ -11,7 +11,7 @@ use super::access_log::AccessLogQueries;
 use super::certificates::{HostCertificates, Lists};
 use super::node_names::names_to_look_up;
 use super::reports::ProxyReports;
-use crate::agents::validate;
+use crate::agents::{too_old, validate};
 use crate::auth::members::GrpcCaller;
 use crate::auth::signer::Signer;
 use crate::consensus::Consensus;
@@ -153,18 +153,17 @@ impl v1::proxies_server::Proxies for ProxyService {
             return Err(Status::invalid_argument("the report is too long"));
         }
         let invalid = |error: &dyn std::fmt::Display| Status::invalid_argument(error.to_string());
-        let mut report: ProxyStatus = rpc::unpack(&packed).map_err(|error| invalid(&error))?;
+        let report: ProxyStatus = rpc::unpack(&packed).map_err(|error| invalid(&error))?;
         let name: NodeName = report.name.parse().map_err(|error| invalid(&error))?;
         validate::own_node(caller.as_ref(), &name)?;
-        if let Some(capabilities) = &report.capabilities {
-            capabilities.validate().map_err(|error| Status::invalid_argument(error.to_string()))?;
-        }
+        let Some(capabilities) = &report.capabilities else {
+            let refusal = too_old::refusal(name.as_str(), &report.version);
+            self.reports.put_refused(name, report);
+            return Err(Status::permission_denied(refusal));
+        };
+        capabilities.validate().map_err(|error| invalid(&error))?;
         if access_log {
             self.reports.access_logs().register(name.as_str(), None);
-        }
-        if report.position.is_none() {
-            // A proxy of an earlier release counts as up to date whenever it is in contact.
-            report.position = Some(self.consensus.views().borrow().state.last_event());
         }
         self.reports.put(name, report);
         let state = self.consensus.views().borrow().state.clone();

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::RULES;
 use super::condition::{Condition, RuleInput, full_name};
+use crate::agents::too_old;
 use crate::model::alert::builtin_id;
 use crate::model::autoscale::ScalingLimit;
 use crate::model::cluster_network::UNREACHABLE_ATTRIBUTE;
@@ -57,6 +58,20 @@ pub(super) fn lost_proxies(input: &RuleInput) -> Vec<Condition> {
     found
 }
 
+/// A later proxy has its capabilities within seconds of its record, and a silent one becomes lost.
+pub(super) fn old_proxies(input: &RuleInput) -> Vec<Condition> {
+    let ready = input.state.proxies().all().filter(|proxy| proxy.state == NodeState::Ready);
+    let old = ready.filter(|proxy| proxy.capabilities.is_none()).map(|proxy| {
+        let name = proxy.name.as_str();
+        Condition::of("proxy", name).describe(
+            &format!("proxy {}", too_old::refusal(name, "0.4.0 or older")),
+            "Install the package. Until then it gets routes, but its reports are refused",
+            "orch proxy status",
+        )
+    });
+    old.collect()
+}
+
 pub(super) fn degraded_nodes(input: &RuleInput) -> Vec<Condition> {
     let ready = input.state.nodes().filter(|node| node.state == NodeState::Ready);
     let degraded = ready.filter(|node| {
@@ -65,9 +80,14 @@ pub(super) fn degraded_nodes(input: &RuleInput) -> Vec<Condition> {
     degraded
         .map(|node| {
             let name = &node.name;
+            let action = if too_old::is_refused(node) {
+                "Install the servers' release on the host".to_owned()
+            } else {
+                format!("Repair the host. To use it as it is, run: orch node eligible {name}")
+            };
             Condition::of(INSTANCE, name.as_str()).describe(
                 &format!("node {name} gets no new work: {}", node.shown_reason().sentence()),
-                &format!("Repair the host. To use it as it is, run: orch node eligible {name}"),
+                &action,
                 &format!("orch node status {name}"),
             )
         })

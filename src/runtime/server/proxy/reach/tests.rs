@@ -21,7 +21,6 @@ fn web(keys: &str) -> JobSpec {
 /// A cluster whose node `n1` on the host `one` has `--network-proxy`.
 fn cluster() -> State {
     let mut state = State::default();
-    apply(&mut state, Command::RaiseFormat { format: 4 });
     let mut spec = Node::example("n1").spec;
     for (key, value) in [
         (SUPPORT_ATTRIBUTE, "kernel"),
@@ -146,4 +145,19 @@ fn a_plan_names_the_closed_ports_that_its_job_needs() {
     let closed = [443, 7000].map(|port| format!("expose.http: p1: port {port} is not open: taken"));
     assert_eq!(with_port(7000), closed);
     assert_eq!(with_port(7001), closed[..1]);
+}
+
+#[test]
+fn a_refused_proxy_is_named_with_the_remedy_and_is_not_awaited() {
+    let mut state = cluster();
+    apply(&mut state, ProxyChange::Report("p1".parse().unwrap(), Vec::new()).into());
+    let reports = ProxyReports::default();
+    let status = ProxyStatus { version: "0.4.0".into(), ..report("p1", None, &state) };
+    reports.put_refused("p1".parse().unwrap(), status);
+    let reach = ProxyReach::with_timeout(&reports, &state, Timestamp(0), Duration::MAX);
+    let job = web("");
+    assert!(reach.awaited(&job.id(), job.expose.values().next().unwrap()).is_empty());
+    let expected = "proxy p1 runs 0.4.0; these servers need 0.5.0 or newer; install the package on \
+                    p1; it still gets routes";
+    assert_eq!(reach.by_proxy()["p1"], [expected]);
 }

@@ -3,6 +3,7 @@
 use super::*;
 use crate::model::alert::builtin_id;
 use crate::model::autoscale::{ScalingCause, ScalingDecision, ScalingLimit};
+use crate::model::capability::Capabilities;
 use crate::model::notification::{Receiver, ReceiverId, ReceiverKind};
 use crate::model::pool::{PoolProvider, PoolSpec};
 use crate::state::alerts::AlertChange;
@@ -12,12 +13,6 @@ use crate::state::notifications::NotificationChange;
 use crate::state::pools::PoolChange;
 use crate::state::proxies::ProxyChange;
 
-fn scenario(nodes: &[&str]) -> Scenario {
-    let mut s = Scenario::new(nodes);
-    s.apply(Command::RaiseFormat { format: 4 });
-    s
-}
-
 #[track_caller]
 fn assert_says(s: &mut Scenario, rule: &'static str, text: &str) {
     let found = s.fires(rule).annotations;
@@ -26,12 +21,13 @@ fn assert_says(s: &mut Scenario, rule: &'static str, text: &str) {
 
 #[test]
 fn a_lost_proxy_fires_and_one_that_has_left_if_it_was_the_last() {
-    let mut s = scenario(&["n1"]);
+    let mut s = Scenario::new(&["n1"]);
     let name = |text: &str| text.parse().unwrap();
     s.submit("a", "replicas: 1\nports: { http: auto }\nexpose: { http: { host: a.example } }");
     s.run();
     for one in ["p1", "p2"] {
         s.apply(ProxyChange::Report(name(one), Vec::new()).into());
+        s.apply(ProxyChange::SetCapabilities(name(one), Some(Capabilities::of_proxy())).into());
     }
     s.apply(ProxyChange::SetState(name("p1"), NodeState::Left).into());
     s.all_quiet();
@@ -45,7 +41,7 @@ fn a_lost_proxy_fires_and_one_that_has_left_if_it_was_the_last() {
 
 #[test]
 fn a_job_is_degraded_from_a_third_of_its_replicas_but_not_while_they_start() {
-    let mut s = scenario(&["n1"]);
+    let mut s = Scenario::new(&["n1"]);
     s.submit("a", "replicas: 1");
     s.run();
     s.apply(Command::ScaleJob { job: web(), replicas: 4 });
@@ -62,7 +58,7 @@ fn a_job_is_degraded_from_a_third_of_its_replicas_but_not_while_they_start() {
 
 #[test]
 fn a_fault_of_a_node_fires_until_it_is_over_or_overridden() {
-    let mut s = scenario(&["n1"]);
+    let mut s = Scenario::new(&["n1"]);
     let node = Node::example("n1").spec.name;
     s.apply(Command::SetNodeFault { node: node.clone(), fault: Some("the disk is full".into()) });
     assert_says(&mut s, "NodeDegraded", "n1 gets no new work: the disk is full");
@@ -72,7 +68,7 @@ fn a_fault_of_a_node_fires_until_it_is_over_or_overridden() {
 
 #[test]
 fn receivers_and_rules_that_fail_fire() {
-    let mut s = scenario(&[]);
+    let mut s = Scenario::new(&[]);
     let id = ReceiverId { project: None, name: "ops".parse().unwrap() };
     let (sealed, matchers, filters, group_by) = Default::default();
     let [group_wait, group_interval, repeat_interval] = [Millis(1); 3];
@@ -110,7 +106,7 @@ fn receivers_and_rules_that_fail_fire() {
 
 #[test]
 fn an_autoscaler_that_waits_names_what_for() {
-    let mut s = scenario(&["n1"]);
+    let mut s = Scenario::new(&["n1"]);
     s.submit("a", "autoscale: { max: 2, cpu: 70% }");
     s.quiet("AutoscalerWaiting");
     let limit = Some(ScalingLimit::NoMeasurements);
@@ -124,7 +120,7 @@ fn an_autoscaler_that_waits_names_what_for() {
 
 #[test]
 fn a_pause_fires_if_a_check_has_made_it() {
-    let mut s = scenario(&["n1"]);
+    let mut s = Scenario::new(&["n1"]);
     for program in ["a", "b"] {
         s.submit(program, "replicas: 1\nupdate: { canary: 1, steps: [{ check: 5s }] }");
         s.run();
@@ -150,7 +146,7 @@ fn a_pause_fires_if_a_check_has_made_it() {
 
 #[test]
 fn a_pool_fires_when_it_halts_and_when_its_nodes_do_not_join() {
-    let mut s = scenario(&["n1", "n2", "n3"]);
+    let mut s = Scenario::new(&["n1", "n2", "n3"]);
     let spec = PoolSpec::new("w".parse().unwrap(), String::new(), 4, PoolProvider::Job(web()));
     s.apply(PoolChange::Put(PoolSpec { min: 4, ..spec }).into());
     let decide = |s: &mut Scenario| {
@@ -177,7 +173,7 @@ fn a_failed_test_of_cluster_networks_fires_until_it_passes() {
         (FAULT_ATTRIBUTE, "no DNS", "n1 takes no new members of cluster networks: no DNS"),
         (UNREACHABLE_ATTRIBUTE, "does not reach n2", "node n1 does not reach n2"),
     ] {
-        let mut s = scenario(&["n1"]);
+        let mut s = Scenario::new(&["n1"]);
         let mut spec = Node::example("n1").spec;
         spec.attributes.insert(attribute.into(), value.into());
         s.apply(Command::RegisterNode { spec });
@@ -185,4 +181,15 @@ fn a_failed_test_of_cluster_networks_fires_until_it_passes() {
         s.apply(Command::RegisterNode { spec: Node::example("n1").spec });
         s.quiet("NetworkFailing");
     }
+}
+
+#[test]
+fn a_proxy_without_capabilities_fires_until_a_later_release_reports() {
+    let mut s = Scenario::new(&[]);
+    let name = || "p1".parse().unwrap();
+    s.apply(ProxyChange::Report(name(), Vec::new()).into());
+    assert_says(&mut s, "ProxyTooOld", "install the package on p1");
+    let sent = Capabilities::of_proxy();
+    s.apply(ProxyChange::SetCapabilities(name(), Some(sent)).into());
+    s.quiet("ProxyTooOld");
 }
