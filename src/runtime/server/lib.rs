@@ -81,6 +81,6 @@ pub use self::source_remote::source_remote;
 pub use self::sources::SourceReports;
 pub use self::traces::{TraceSpan, Tracer};
 pub use self::volumes::{
-    MoveInspection, UploadError, end_lost_move, found_volume, free_volume_bytes, inspect_move,
-    lost_move_of, move_image_warnings, relay_upload, survey_node,
+    MoveInspection, UploadError, end_lost_move, free_volume_bytes, inspect_move, lost_move_of,
+    move_image_warnings, relay_upload, survey_node,
 };

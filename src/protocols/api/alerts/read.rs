@@ -17,7 +17,6 @@ use crate::model::time::Timestamp;
 use crate::query::passwords::{ReportRedactor, redactor_for};
 use crate::server::alerts::builtin::{BuiltinRule, RULES};
 use crate::state::State as ClusterState;
-use crate::state::format;
 use crate::view::Page;
 use crate::view::alert::{AlertRow, AlertRuleRow, AlertRuleState, ListAlerts, severity_rank};
 use crate::view::time::Time;

@@ -54,7 +54,7 @@ fn commands(node: &Node, spec: &NodeSpec) -> Vec<Command> {
     }
     let text = agent_refusal(spec);
     let set = |fault| Command::SetNodeFault { node: node.name.clone(), fault };
-    if node.blocking_fault() != Some(&text) {
+    if node.blocking_fault() != Some(text.as_str()) {
         // `orch node eligible` overrides a fault until it changes, but nothing would start there.
         commands.extend(is_refused(node).then(|| set(None)));
         commands.push(set(Some(text)));

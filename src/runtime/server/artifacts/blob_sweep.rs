@@ -106,11 +106,6 @@ mod tests {
     use crate::state::{Command, ImageChange, RestoreOptions};
     use crate::tests::apply;
 
-    fn empty_state() -> State {
-        let mut state = State::default();
-        state
-    }
-
     fn reserve(state: &mut State, id: &BlobId) {
         let BlobId { project, digest } = id.clone();
         apply(state, Command::ChangeImages(ImageChange::Reserve { project, digest, bytes: 1 }));
@@ -121,7 +116,7 @@ mod tests {
         let old = blob_id("default", b"old");
         let new = blob_id("default", b"new");
         let listed = BTreeSet::from([old.clone(), new.clone()]);
-        let mut state = empty_state();
+        let mut state = State::default();
         reserve(&mut state, &new);
         let mut sweep = BlobSweep::default();
         assert!(sweep.unneeded(&listed, &state).is_empty());
@@ -136,7 +131,7 @@ mod tests {
     async fn a_blob_whose_row_a_restore_has_removed_is_held() {
         let id = blob_id("default", b"a");
         let listed = BTreeSet::from([id.clone()]);
-        let saved = empty_state();
+        let saved = State::default();
         let mut sweep = BlobSweep::default();
         sweep.start_empty(&saved);
         let restored = saved.after_restore(&saved, &RestoreOptions::default(), Timestamp(9));

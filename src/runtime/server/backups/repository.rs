@@ -75,17 +75,17 @@ impl BackupRepositoryError {
 }
 
 /// An item of a snapshot, and the volume that it becomes.
-pub struct SnapshotRestore {
+pub(crate) struct SnapshotRestore {
     /// The snapshot's full ID.
-    pub snapshot: String,
-    pub item: BackupItem,
-    pub node: NodeName,
+    pub(crate) snapshot: String,
+    pub(crate) item: BackupItem,
+    pub(crate) node: NodeName,
     /// The volume's name on the node.
-    pub name: String,
-    pub project: String,
-    pub may_replace: bool,
+    pub(crate) name: String,
+    pub(crate) project: String,
+    pub(crate) may_replace: bool,
     /// Whether to leave out what can't be read, instead of failing.
-    pub allow_damaged: bool,
+    pub(crate) allow_damaged: bool,
 }
 
 pub struct BackupRepository<'r> {

@@ -73,7 +73,7 @@ impl Controller for NetworkService {
             let range = self.range;
             let shared = Arc::new(TermHub { term: context.term, ..TermHub::default() });
             let _ended = shared.ended.clone().drop_guard();
-            let views = consensus.views();
+            let mut views = consensus.views();
             let mut events = consensus.event_views();
             let state = views.borrow().state.clone();
             if !state.networks().hosts().is_empty() && state.networks().range() != range {

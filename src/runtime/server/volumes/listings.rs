@@ -295,7 +295,7 @@ pub(super) async fn request_listing(
 }
 
 /// A named volume of a node as the state records it. `project` is that of a new record.
-pub fn found_volume(volume: EngineVolume, project: ProjectName) -> FoundVolume {
+pub(crate) fn found_volume(volume: EngineVolume, project: ProjectName) -> FoundVolume {
     let (id, number) = VolumeId::of_copy(&volume.name, volume.process);
     FoundVolume {
         id,

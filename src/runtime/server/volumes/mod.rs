@@ -16,7 +16,7 @@ mod transfer;
 
 pub use self::images::move_image_warnings;
 pub use self::inspection::{MoveInspection, inspect_move};
-pub use self::listings::found_volume;
+pub(crate) use self::listings::found_volume;
 pub(crate) use self::listings::{VolumeListings, list};
 pub(crate) use self::moves::VolumeMoves;
 pub(crate) use self::operations::VolumeOperations;
