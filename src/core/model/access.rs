@@ -234,24 +234,22 @@ impl Permission {
         ) || (self.kind.restricts_project() && self.verb == Verb::Read)
     }
 
-    /// Whether `privileged:job` includes this permission. Servers know these permissions from
-    /// format 3 on.
+    /// Whether `privileged:job` includes this permission.
     pub fn is_part_of_privileged(self) -> bool {
         matches!(self.verb, Verb::Engine | Verb::Overcommit)
     }
 
-    /// Whether servers of format 2 can't read it.
+    /// Whether it came with format 3.
     pub fn needs_third_format(self) -> bool {
         self.is_part_of_privileged() || matches!(self.kind, Kind::Alert | Kind::Topic)
     }
 
-    /// Whether servers of format 4 can't read it.
+    /// Whether it came with format 5.
     pub fn needs_fifth_format(self) -> bool {
         self.kind == Kind::Images
     }
 
-    /// The permissions of format 4. Having them counts as having all, so that the custom roles and
-    /// tokens of that format keep what they may do.
+    /// The permissions that the custom roles and tokens of format 4 can have.
     pub fn all_of_format_4() -> impl Iterator<Item = Self> {
         Self::all().filter(|permission| !permission.needs_fifth_format())
     }

@@ -549,38 +549,4 @@ pub struct AllocReport {
 }
 
 impl AllocReport {
-    /// Whether it has what servers of format 4 can't store.
-    pub fn needs_format_5(&self) -> bool {
-        self.tasks.values().any(|task| {
-            !task.databases.is_empty() || task.image.iter().any(|image| image.content.is_some())
-        })
-    }
-
-    /// Drops what servers of format 4 can't store: the databases in volumes, and images' content.
-    pub fn reduce_to_format_4(&mut self) {
-        for task in self.tasks.values_mut() {
-            task.databases = Sparse::default();
-            task.image.iter_mut().for_each(|image| image.content = None);
-        }
-    }
-
-    /// Whether it has what servers of format 3 can't store.
-    pub fn needs_format_4(&self) -> bool {
-        self.kind.is_some() || self.tasks.values().any(|task| task.error_kind.is_some())
-    }
-
-    /// Drops what servers of format 3 can't store: the kinds of the message and of errors.
-    pub fn reduce_to_format_3(&mut self) {
-        self.kind = None;
-        self.tasks.values_mut().for_each(|task| task.error_kind = None);
-    }
-
-    /// Drops what agents always report and servers of format 2 can't store.
-    pub fn reduce_to_format_2(&mut self) {
-        for task in self.tasks.values_mut() {
-            task.exits = None;
-            task.usage = Sparse::default();
-            task.scrape_error = Sparse::default();
-        }
-    }
 }

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 pub use self::census::{CENSUS_IDS_MAX, SnapshotCensus};
 pub use self::exceptions::{ChangedFiles, VolumeException};
 pub use self::expiry::{
-    EXPIRY_WAITS, ExpiryDecision, ExpiryGuard, ExpiryOutcome, ExpiryQuery, OtherWriter,
+    ExpiryDecision, ExpiryGuard, ExpiryOutcome, ExpiryQuery, OtherWriter,
     RemovedSnapshots,
 };
 pub use self::lineage::SnapshotLineage;

@@ -314,7 +314,7 @@ impl NodeSpec {
     /// Why it can't be on cluster networks.
     pub fn network_support(&self) -> Result<&str, &str> {
         let value = self.attributes.get(SUPPORT_ATTRIBUTE).map(String::as_str);
-        let value = value.ok_or("needs an agent of release 0.3 or later with Docker")?;
+        let value = value.ok_or("needs an agent with Docker")?;
         value.strip_prefix("no: ").map_or(Ok(value), Err)
     }
 

@@ -132,13 +132,6 @@ impl ExposeSpec {
         self.all_hosts().collect()
     }
 
-    pub fn needs_format_3(&self) -> bool {
-        self.share.is_some()
-            || self.standby.is_some()
-            || self.needs_new_proxy()
-            || !self.rules.is_empty()
-    }
-
     /// Whether proxies of release 0.2.0 must not serve it: they don't know its mode, or would admit
     /// every client.
     pub fn needs_new_proxy(&self) -> bool {

@@ -111,11 +111,6 @@ impl TaskSpec {
         Some(if is_raised { limit.saturating_add(EXECUTOR_BYTES) } else { limit })
     }
 
-    /// Whether it is a process with volumes, which release 0.2.0 can't start.
-    pub fn is_process_with_volumes(&self) -> bool {
-        self.runtime == TaskRuntime::Process && !self.volumes.is_empty()
-    }
-
     /// Whether it is a container whose environment names Mesos' sandbox, and that has no volume
     /// there.
     pub fn names_mesos_sandbox(&self) -> bool {

@@ -53,19 +53,9 @@ impl HealthCheck {
         self.headers.get(Self::HOST).map(String::as_str)
     }
 
-    /// Whether release 0.4.0 would drop a part of it.
-    pub fn needs_format_5(&self) -> bool {
-        !self.headers.is_empty()
-    }
-
     /// Whether it probes a port that the job does not declare.
     pub fn has_unpublished_port(&self) -> bool {
         matches!(self.probe.port(), Some(CheckPort::Number(_)))
-    }
-
-    /// Whether release 0.2.0 would drop a part of it, or could not read it.
-    pub fn needs_format_3(&self) -> bool {
-        self.unhealthy_after.is_some() || self.has_unpublished_port()
     }
 
     /// A check with default times and thresholds.

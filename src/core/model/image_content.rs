@@ -172,24 +172,4 @@ mod tests {
             assert_eq!(found, expected, "{other:?}");
         }
     }
-
-    #[test]
-    fn a_report_has_the_content_only_from_format_5() {
-        let image = Image { content: content("amd64", "a", json!({})), ..Image::default() };
-        let task = TaskState { image: Some(Box::new(image)), ..TaskState::default() };
-        let mut report = AllocReport {
-            id: AllocId(1),
-            generation: 1,
-            status: AllocStatus::Running,
-            health: Health::Healthy,
-            ready: true,
-            tasks: [("web".parse().unwrap(), task)].into(),
-            message: String::new(),
-            kind: None,
-        };
-        assert!(report.needs_format_5());
-        report.reduce_to_format_4();
-        assert!(!report.needs_format_5());
-        assert!(report.tasks.values().all(|task| task.image.is_some()));
-    }
 }

@@ -197,18 +197,6 @@ impl JobSpec {
         self.depends_on.iter().map(|needed| &needed.job).chain(&self.placement.with)
     }
 
-    /// The job as it is stored while servers of release 0.1.0 are in the cluster: there, the CPU
-    /// that a task reserves is also its limit, and delays double.
-    #[must_use]
-    pub fn in_format_1(mut self) -> Self {
-        self.reschedule.factor = None;
-        self.reserve_defaults();
-        for task in &mut self.tasks {
-            task.resources = std::mem::take(&mut task.resources).in_format_1();
-        }
-        self
-    }
-
     /// The default priority.
     pub const fn priority_default() -> u8 {
         50
@@ -474,16 +462,6 @@ impl TaskSpec {
             legacy_environment: None,
             options: TaskOptions::default(),
         }
-    }
-
-    /// Whether a server of release 0.1.0 would drop a part of it.
-    pub(super) fn needs_format_2(&self) -> bool {
-        let mut checks = self.healthcheck.iter().chain(&self.readiness);
-        !self.options.is_empty()
-            || self.resources.needs_format_2()
-            || self.volumes.iter().any(|mount| mount.source == VolumeSource::Own)
-            || self.legacy_environment == Some(LegacyEnvironment::Compose)
-            || checks.any(|check| check.start_interval.is_some())
     }
 
     /// All the task's checks, of liveness and readiness.

@@ -45,8 +45,7 @@ pub struct NodeSpec {
     /// The agent's version.
     #[serde(default)]
     pub version: String,
-    /// The agent's capabilities; none from releases up to 0.4, and below format 5. See
-    /// [`Self::can`].
+    /// The agent's capabilities; none if it has last registered below format 5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub capabilities: Option<Capabilities>,
 }
@@ -56,16 +55,12 @@ impl NodeSpec {
     pub const PRIVILEGED: &str = "privileged";
     /// The attribute with the address at which other hosts reach the node, if `address` is a name.
     pub const IP: &str = "ip";
-    /// The attribute with the addresses of the node's interfaces, separated by commas. Agents up to
-    /// 0.4 don't report it.
+    /// The attribute with the addresses of the node's interfaces, separated by commas.
     pub const ALL_IPS: &str = "ip.all";
     /// The last entry of [`Self::ALL_IPS`] if the node may have more addresses.
     pub const MORE_IPS: &str = "more";
     /// The attribute in which an operator lists addresses that the agent can't see, as with NAT.
     pub const EXTRA_IPS: &str = "ip.extra";
-    /// The attribute from which [`Capability::TaskOptions`] is derived. Agents still send it, for
-    /// clusters below format 5.
-    pub const OPTIONS: &str = "task.options";
     /// The attribute with the host's architecture, if the operator has set `arch`.
     pub const DETECTED_ARCH: &str = "arch.detected";
     /// The attribute of nodes that can't mount a part of a volume.
@@ -131,14 +126,6 @@ impl NodeSpec {
         Some(platform_of_arch(arch))
     }
 
-    /// Whether its agent has a capability.
-    pub fn can(&self, capability: Capability) -> bool {
-        match &self.capabilities {
-            Some(sent) => sent.contains(capability),
-            None => capability.is_derived(&self.version, &self.attributes),
-        }
-    }
-
     /// Whether an agent of this version has registered the node, and its capabilities are not
     /// stored.
     pub fn awaits_capabilities(&self, version: &str) -> bool {
@@ -147,90 +134,29 @@ impl NodeSpec {
 
     /// Whether its agent can list volumes.
     pub fn lists_volumes(&self) -> bool {
-        self.can(Capability::ListsVolumes) && !self.is_simulated()
-    }
-
-    /// Whether its agent has reached a container engine since its start.
-    pub fn has_engine(&self) -> bool {
-        self.runtimes.contains("docker") || self.attributes.contains_key("docker.version")
-    }
-
-    /// Whether it is known that the node can't mount a part of a volume. Agents up to 0.4 report
-    /// only the version of their engine.
-    fn lacks_subpaths(&self) -> bool {
-        let version = self.attributes.get("docker.version");
-        let major = version.and_then(|text| text.split('.').next()?.parse::<u32>().ok());
-        self.attributes.contains_key(Self::SUBPATHS)
-            || (self.capabilities.is_none()
-                && major.is_some_and(|major| major < 26)
-                && !self.attributes.contains_key(Self::PRIVILEGED))
+        !self.is_simulated()
     }
 
     /// The first option of a task that the node can't fulfill, and what it lacks.
     pub fn unsupported_option(&self, task: &TaskSpec) -> Option<(&'static str, &'static str)> {
-        // Marathon's apps ran without `unhealthy_after` on such a node before.
-        let is_newer = |check: &HealthCheck| {
-            check.has_unpublished_port()
-                || (check.unhealthy_after.is_some() && !task.is_from_marathon())
-        };
-        // Mesos' tasks start there as they did before.
-        let default_dir = task.options.default_working_dir.as_ref();
-        let has_default_dir = default_dir.is_some_and(|dir| dir != MESOS_SANDBOX);
-        let mut directories = task.volumes.iter().filter_map(|mount| task.directory_volume(mount));
-        let has_subdirectory = directories.any(|(_, subpath)| subpath.is_some());
-        let lacks = |capability| !self.can(capability);
-        let newer = [
-            (lacks(Capability::RunsFrameworkTasks) && task.is_from_framework(), "Mesos sandbox"),
-            (lacks(Capability::ExtendedHealthChecks) && task.checks().any(is_newer), "healthcheck"),
-            (lacks(Capability::ProcessVolumes) && task.is_process_with_volumes(), "volumes"),
-            (lacks(Capability::MountsSandbox) && task.names_mesos_sandbox(), "sandbox"),
-            (
-                lacks(Capability::InsertsSecrets) && !task.options.secrets.inserts.is_empty(),
-                "secret in a template",
-            ),
-            (lacks(Capability::PreparesDirectories) && has_subdirectory, "subpath of a volume"),
-            (lacks(Capability::SharesGpus) && task.resources.gpu_milli > 0, "share of a GPU"),
-            (lacks(Capability::DefaultWorkingDir) && has_default_dir, "default_working_dir"),
-            (
-                lacks(Capability::LabelsCanaries) && task.options.metrics_job().is_some(),
-                "metrics.job",
-            ),
-            (
-                lacks(Capability::EnforcesWriters) && task.has_exclusive_mount(),
-                "writers: exclusive",
-            ),
-            (
-                lacks(Capability::CheckHeaders) && task.checks().any(HealthCheck::needs_format_5),
-                "host or headers of a check",
-            ),
-        ];
-        if let Some((_, key)) = newer.into_iter().find(|(is_unsupported, _)| *is_unsupported) {
-            return Some((key, "a newer agent"));
-        }
         if let Some(missing) = self.attributes.get(Self::ENGINE_LACKS)
             && let Some(needed) = EngineFeature::split(missing).find_map(|one| one.needed_by(task))
         {
             return Some(needed);
         }
-        let has_own = task.volumes.iter().any(|volume| volume.source == VolumeSource::Own);
-        let has_own = has_own.then_some("volume of its own");
-        let is_compose = task.legacy_environment == Some(LegacyEnvironment::Compose);
-        let is_compose = is_compose.then_some("legacy_environment: compose");
-        let option = task.options.key().or(has_own).or(is_compose)?;
-        if lacks(Capability::TaskOptions) {
-            return Some((option, "a newer agent"));
-        }
-        if lacks(Capability::ExtendedTaskOptions)
-            && let Some(option) = task.options.key_of_format_3()
+        if task.options.mounts.values().any(|how| how.subpath.is_some())
+            && self.attributes.contains_key(Self::SUBPATHS)
         {
-            return Some((option, "a newer agent"));
-        }
-        if task.options.mounts.values().any(|how| how.subpath.is_some()) && self.lacks_subpaths() {
             return Some(("subpath of a volume", "Docker 26 or newer"));
         }
         let (key, _) = task.options.host_access()?;
         let allows = self.attributes.contains_key(Self::PRIVILEGED);
         (!allows).then_some((key, "--allow-privileged"))
+    }
+
+    /// Whether its agent has reached a container engine since its start.
+    pub fn has_engine(&self) -> bool {
+        self.runtimes.contains("docker") || self.attributes.contains_key("docker.version")
     }
 }
 
@@ -400,8 +326,8 @@ impl Node {
                 runtimes: ["docker", "process"].map(str::to_owned).into(),
                 volume_roots: vec!["/srv".into()],
                 port_range: (20_000, 32_000),
-                version: "0.1.0".into(),
-                capabilities: None,
+                version: "0.5.0".into(),
+                capabilities: Some(Capabilities::of_agent()),
             },
             state: NodeState::Ready,
             reason: Reason::NONE,

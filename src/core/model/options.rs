@@ -1,6 +1,4 @@
-//! Options of a task that came after release 0.1.0: most are those of a container.
-//!
-//! Agents of that release ignore all of them; see `NodeSpec::unsupported_option`.
+//! The further options of a task: most are those of a container.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -179,108 +177,9 @@ impl TaskOptions {
         self.addresses.get(port).into_iter().chain(further).copied()
     }
 
-    /// The options that are set, usually by their job-file keys, each with the first format that has
-    /// it. The pattern names every field, so that a new one does not compile without its format.
-    fn keys(&self) -> impl Iterator<Item = (&'static str, u32)> {
-        let Self {
-            cpu_shares,
-            cpuset,
-            pids_limit,
-            ulimits,
-            group_add,
-            addresses,
-            further_addresses,
-            healthchecks,
-            readiness,
-            metrics,
-            logs,
-            step,
-            fetch,
-            scratch,
-            network_of,
-            network,
-            networks,
-            hostname,
-            runtime,
-            ipc,
-            security_opt,
-            logging,
-            mounts,
-            secrets,
-            config,
-            init,
-            shm_size,
-            tmpfs,
-            sysctls,
-            dns,
-            dns_search,
-            dns_opt,
-            extra_hosts,
-            // See `host_access`.
-            privileged: _,
-            devices: _,
-            host_pid: _,
-            // These don't keep a task from an older agent.
-            image_check: _,
-            default_working_dir: _,
-            templates: _,
-        } = self;
-        let all = [
-            (!is_bridge(network), "network_mode", 2),
-            (!networks.is_empty(), "networks", 2),
-            (!addresses.is_empty(), "port addresses", 2),
-            (!tmpfs.is_empty(), "tmpfs options", 2),
-            (!ulimits.is_empty(), "ulimits", 2),
-            (!sysctls.is_empty(), "sysctls", 2),
-            (!healthchecks.is_empty(), "list of checks", 2),
-            (!readiness.is_empty(), "list of checks", 2),
-            (metrics.is_some(), "metrics", 2),
-            (!logs.is_default(), "logs", 2),
-            (cpu_shares.is_some(), "cpu_shares", 2),
-            (cpuset.is_some(), "cpuset", 2),
-            (pids_limit.is_some(), "pids_limit", 2),
-            (!group_add.is_empty(), "group_add", 2),
-            (*init, "init", 2),
-            (shm_size.is_some(), "shm_size", 2),
-            (!dns.is_empty(), "dns", 2),
-            (!dns_search.is_empty(), "dns_search", 2),
-            (!dns_opt.is_empty(), "dns_opt", 2),
-            (!extra_hosts.is_empty(), "extra_hosts", 2),
-            (hostname.is_some(), "hostname", 2),
-            (runtime.is_some(), "runtime", 2),
-            (ipc.is_some(), "ipc", 2),
-            (!security_opt.is_empty(), "security_opt", 2),
-            (logging.is_some(), "logging", 2),
-            (!mounts.is_empty(), "options of volumes", 2),
-            (!config.is_empty(), "config", 2),
-            (!secrets.is_empty(), "secrets", 2),
-            (mounts.values().any(|mount| mount.subpath.is_some()), "subpath", 3),
-            (!further_addresses.is_empty(), "port with several addresses", 3),
-            (step.service, "services", 3),
-            (step.warm, "warm", 3),
-            (step.checkout, "checkout", 3),
-            (!step.questions.is_empty(), "questions", 3),
-            (networks.values().any(|network| network.cluster), "scope: cluster", 3),
-            (!fetch.is_empty(), "fetch", 3),
-            (!scratch.is_empty(), "scratch", 3),
-            (network_of.is_some(), "network_mode", 3),
-        ];
-        all.into_iter().filter_map(|(is_set, key, format)| is_set.then_some((key, format)))
-    }
-
-    /// The name of an option that is set and that release 0.2.0 would ignore.
-    pub(super) fn key_of_format_3(&self) -> Option<&'static str> {
-        self.keys().find(|(_, format)| *format >= 3).map(|(key, _)| key)
-    }
-
     /// The value of the job-file key `metrics.job`.
     pub fn metrics_job(&self) -> Option<&str> {
         self.metrics.as_ref()?.job.as_deref()
-    }
-
-    /// The name of an option that is set; none if none is set.
-    pub(super) fn key(&self) -> Option<&'static str> {
-        self.host_access().map(|(key, _)| key).or_else(|| self.keys().next().map(|(key, _)| key))
     }
 
     /// The host access that the node's operator has to allow: the job-file key, and a description.

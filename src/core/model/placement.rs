@@ -28,10 +28,4 @@ impl fmt::Display for AvoidRule {
 }
 
 impl JobSpec {
-    /// Whether it has `gang`, `avoid`, `gpu_model` or a share of a GPU.
-    pub(super) fn placement_needs_format_3(&self) -> bool {
-        let is_newer =
-            |task: &TaskSpec| task.resources.gpu_milli > 0 || !task.resources.gpu_model.is_empty();
-        self.placement.gang || !self.placement.avoid.is_empty() || self.all_tasks().any(is_newer)
-    }
 }

@@ -66,12 +66,10 @@ impl PreviewSpec {
     pub fn settings(&self, template: &Quota, description: String) -> SettingsPatch {
         let lower = DEFAULT_QUOTA.map(|(of, max)| (of, max.min(template.get(of).unwrap_or(max))));
         let max = lower.into_iter().chain(self.max.amounts());
-        // Below format 5, a command can't name `images`.
-        let guaranteed = Measure::ALL.iter().filter(|measure| **measure != Measure::Images);
         SettingsPatch {
             description: Some(description),
             isolate: Some(true),
-            guaranteed: guaranteed.map(|measure| (*measure, None)).collect(),
+            guaranteed: Measure::ALL.iter().map(|measure| (*measure, None)).collect(),
             max: max.map(|(measure, amount)| (measure, Some(amount))).collect(),
             ..SettingsPatch::default()
         }

@@ -153,19 +153,6 @@ pub struct SettingsPatch {
 }
 
 impl SettingsPatch {
-    /// Whether servers of format 2 can't read it.
-    pub fn needs_format_3(&self) -> bool {
-        [&self.defaults, &self.guaranteed, &self.max]
-            .iter()
-            .any(|edit| edit.contains_key(&Measure::Messages))
-    }
-
-    /// Whether servers of format 4 can't read it.
-    pub fn needs_format_5(&self) -> bool {
-        [&self.defaults, &self.guaranteed, &self.max]
-            .iter()
-            .any(|edit| edit.contains_key(&Measure::Images))
-    }
 }
 
 fn merge<K: Ord + Clone, V: Clone>(map: &mut BTreeMap<K, V>, edit: &BTreeMap<K, Option<V>>) {

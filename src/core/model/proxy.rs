@@ -112,13 +112,13 @@ pub struct ProxyStatus {
     /// Whether the proxy has stopped, and this is its last report.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_left: bool,
-    /// The proxy's capabilities; none from releases up to 0.4. See [`Self::can`].
+    /// The proxy's capabilities; a report without them is refused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub capabilities: Option<Capabilities>,
-    /// The last event in the proxy's copy of all services; none from releases up to 0.4.
+    /// The last event in the proxy's copy of all services.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub position: Option<u64>,
-    /// The ID of the proxy's host, which an agent beside it has too; none from releases up to 0.4.
+    /// The ID of the proxy's host, which an agent beside it has too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host_id: Option<String>,
     /// The jobs with a port of which the proxy has ejected all replicas.
@@ -134,13 +134,6 @@ pub struct ProxyStatus {
 }
 
 impl ProxyStatus {
-    /// Whether the proxy has a capability.
-    pub fn can(&self, capability: Capability) -> bool {
-        match &self.capabilities {
-            Some(sent) => sent.contains(capability),
-            None => capability.is_derived(&self.version, &BTreeMap::new()),
-        }
-    }
 }
 
 /// The record of a proxy in the state, so that its lack of reports outlasts a change of leader.
@@ -152,8 +145,7 @@ pub struct ProxyRecord {
     /// The proxy's state. If it is `Lost`, the proxy sends no reports, and may still serve.
     pub state: NodeState,
     pub state_since: Timestamp,
-    /// The capabilities in the proxy's last report; none below format 5, and for releases up to
-    /// 0.4.
+    /// The capabilities in the proxy's last report; none if that was below format 5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub capabilities: Option<Capabilities>,
 }

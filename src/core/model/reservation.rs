@@ -9,10 +9,18 @@ use super::resources::ResourceRequest;
 const ENGINE_CPU_WEIGHT: u64 = 1024;
 
 impl JobSpec {
-    /// Whether a task reserves no CPU or no memory.
-    pub fn has_zero_reservation(&self) -> bool {
-        let mut requests = self.all_tasks().map(|task| &task.resources);
-        requests.any(|own| own.cpu_reserved == Some(0) || own.memory_reserved == Some(0))
+    /// Turns each reservation of disk without a limit into a limit of at least `default`.
+    pub fn limit_disk(&mut self, default: u64) {
+        if self.all_tasks().all(|task| task.resources.disk_reserved.is_none()) {
+            return;
+        }
+        self.each_part(|part| {
+            for own in part.tasks.iter_mut().map(|task| &mut task.resources) {
+                if let Some(reserved) = own.disk_reserved.take() {
+                    own.disk = Some(default.max(reserved));
+                }
+            }
+        });
     }
 
     /// Replaces reservations of zero with the defaults of job files.

@@ -1,8 +1,7 @@
 //! Amounts of CPU, memory, disk and GPUs.
 //!
 //! A stored CPU limit is also the reservation, unless a second field sets that. So jobs stored by
-//! release 0.1.0, which has one number for both, keep their meaning, and its agents apply the right
-//! limit to new jobs.
+//! release 0.1.0, which has one number for both, keep their meaning.
 
 use std::fmt;
 use std::str::FromStr;
@@ -190,22 +189,6 @@ impl ResourceRequest {
         let weight = self.reserved().cpu_milli.saturating_mul(Self::WEIGHT_OF_CORE) / 1000;
         weight.clamp(2, 1 << 18)
     }
-
-    /// Whether release 0.1.0 would reserve something else.
-    pub(super) fn needs_format_2(&self) -> bool {
-        self.cpu_reserved.is_some() || self.memory_reserved.is_some()
-    }
-
-    /// The request as release 0.1.0 has it, where one number for CPU is both reserved and the
-    /// limit. It is unchanged if there are two numbers.
-    #[must_use]
-    pub(super) fn in_format_1(self) -> Self {
-        match (self.cpu_milli, self.cpu_reserved) {
-            (None, reserved @ Some(_)) => Self { cpu_milli: reserved, cpu_reserved: None, ..self },
-            (Some(_), Some(Self::CPU_MILLI_DEFAULT)) => Self { cpu_reserved: None, ..self },
-            _ => self,
-        }
-    }
 }
 
 /// A text that is not an amount of bytes.
@@ -307,16 +290,6 @@ mod tests {
         let stored: ResourceRequest =
             serde_json::from_str(r#"{ "cpu_milli": 500, "memory": 1024, "gpu": 0 }"#).unwrap();
         assert_eq!((stored.cpu_milli, stored.reserved().cpu_milli), (Some(500), 500));
-        assert!(!stored.needs_format_2());
-        // As it is written while servers of that release are in the cluster.
-        for (request, limit, newer) in [
-            (ResourceRequest::default().with_cpu(Some(500), None), Some(500), false),
-            (ResourceRequest::default().with_cpu(None, Some(700)), Some(700), false),
-            (ResourceRequest::default().with_cpu(Some(500), Some(700)), Some(700), true),
-        ] {
-            let before = request.in_format_1();
-            assert_eq!((before.cpu_milli, before.needs_format_2()), (limit, newer), "{before:?}");
-        }
     }
 
     #[test]

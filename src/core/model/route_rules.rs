@@ -81,17 +81,6 @@ impl RouteRules {
         is_default(self)
     }
 
-    /// Whether a server of release 0.3.0 would drop one of the rules.
-    pub fn needs_format_4(&self) -> bool {
-        self.prefix_redirects
-            || matches!(self.auth, Some(RouteAuth::Basic { allow_preflight: true, .. }))
-    }
-
-    /// Whether a server of release 0.4.0 would drop one of the rules, and its proxy ignore it.
-    pub fn needs_format_5(&self) -> bool {
-        self.without_reuse || self.buffer_requests || self.keep_header_case
-    }
-
     /// Whether only some clients may use the route.
     pub fn restricts_access(&self) -> bool {
         !self.allow.is_empty() || self.auth.is_some()

@@ -264,11 +264,6 @@ impl Schedule {
         }
     }
 
-    /// Whether it has something that a server of format 2 would drop.
-    pub fn needs_format_3(&self) -> bool {
-        self.from.is_some() || self.until.is_some()
-    }
-
     /// Describes the schedule's times in words.
     pub fn describe(&self) -> String {
         let zone = &self.zone;

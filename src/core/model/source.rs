@@ -99,14 +99,6 @@ impl SourceSpec {
     pub fn grace(&self) -> Millis {
         self.grace.unwrap_or(Millis::from_secs(3600))
     }
-
-    /// Whether a server of release 0.3.0 would drop a part of it.
-    pub fn needs_format_4(&self) -> bool {
-        self.maker.is_some()
-            || self.grace.is_some()
-            || self.separate
-            || self.previews.as_ref().is_some_and(|one| one.schedules || one.secrets)
-    }
 }
 
 /// A commit. Only its ID is known if it could not be fetched.

@@ -246,13 +246,6 @@ impl TopicSpec {
         self.size == FORMAT_3_TOPIC_BYTES_MAX && self.metadata.contains_key(UNLIMITED)
     }
 
-    /// Whether it has a setting that format 3 lacks.
-    pub fn needs_format_4(&self) -> bool {
-        self.retention == TopicRetention::Interest
-            || self.max_per_subject.or(self.max_subscriptions).is_some()
-            || self.size > FORMAT_3_TOPIC_BYTES_MAX
-    }
-
     /// Whether a subject, or all of a pattern, belongs to the topic.
     pub fn covers(&self, subject: &str) -> bool {
         self.subjects.iter().any(|pattern| subject::matches(pattern, subject))

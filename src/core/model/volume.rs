@@ -212,15 +212,6 @@ impl MountOptions {
         self.driver.as_ref().is_some_and(|driver| driver != "local") || !self.driver_opts.is_empty()
     }
 
-    /// Whether it has a key that the engine does not read.
-    pub fn has_cluster_keys(&self) -> bool {
-        self.disposable
-            || self.per_replica
-            || self.many_writers
-            || self.exclusive_writer
-            || self.auto_move
-    }
-
     /// The options without the keys that the engine does not read.
     pub fn without_cluster_keys(&self) -> Self {
         Self {

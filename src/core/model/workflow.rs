@@ -262,16 +262,6 @@ impl Step {
             && (!self.matrix.is_empty() || self.retry.attempts > 0)
     }
 
-    /// Whether it has expressions where format 2 fills in none.
-    fn has_newer_expressions(&self) -> bool {
-        let has_any = |axis: &MatrixAxis| matches!(axis, MatrixAxis::Values(all) if all.iter().any(text::any_expression));
-        self.matrix.values().any(has_any)
-            || matches!(&self.action, StepAction::Task(task)
-                if !task.resources.is_empty()
-                    || task.has_expression_in_dir()
-                    || task.artifacts.iter().any(|path| text::has_expression(path)))
-    }
-
     /// The step's expressions, or why they can't be parsed, by field.
     pub fn expressions(&self) -> Vec<(String, Result<Vec<Expression>, ExpressionError>)> {
         let mut found = Vec::new();
@@ -598,29 +588,6 @@ impl TimeoutAction {
 }
 
 impl Workflow {
-    /// Whether it has something that a server of format 2 would drop or refuse.
-    pub fn needs_format_3(&self) -> bool {
-        let mut needs = self.steps.iter().flat_map(|step| &step.needs);
-        self.cleanup_timeout.is_some()
-            || self.budgets.is_some()
-            || self.push_sources().next().is_some()
-            || self.topic_triggers().next().is_some()
-            || self.published_topics().next().is_some()
-            || self.steps.iter().any(Step::has_newer_expressions)
-            || (self.reads_time || self.concurrency.is_some() || !self.outputs.is_empty())
-            || self.steps.iter().any(|step| step.allow_failure || step.repeats_job())
-            || self.triggers.iter().any(|trigger| trigger.pause_after.is_some())
-            || self.steps.iter().any(|step| step.cache().is_some())
-            || needs.any(|need| need.until == RequiredOutcome::Passed || need.accepts_skip)
-            || self.schedules().any(|(.., schedule)| schedule.needs_format_3())
-    }
-
-    /// Removes what only affects warnings, so that format 2 can store it.
-    pub fn drop_notes(&mut self) {
-        let needs = self.steps.iter_mut().flat_map(|step| &mut step.needs);
-        needs.for_each(|need| need.accepts_skip = false);
-    }
-
     /// The time for cleanup steps after a timeout or a cancel.
     pub fn cleanup_time(&self) -> Millis {
         self.cleanup_timeout.unwrap_or(Millis(CLEANUP_MS_DEFAULT))

@@ -150,8 +150,7 @@ fn blocker(state: &State, job: &Job, until: DependencyCondition) -> Option<Block
 /// Whether a batch job of a source has completed, and expired since. A sync does not run it again.
 fn has_expired_complete(state: &State, id: &JobId) -> bool {
     let owner = state.sources().owner(&id.project, &ItemKey::Job(id.name.clone()));
-    state.has(Rule::Releases)
-        && owner.is_some_and(|(_, item)| !item.has_failed && !item.orphaned && item.drift.is_none())
+    owner.is_some_and(|(_, item)| !item.has_failed && !item.orphaned && item.drift.is_none())
 }
 
 /// Since when the current version could start; none if it depends on no job.

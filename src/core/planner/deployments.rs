@@ -95,7 +95,7 @@ pub(super) fn update_status(pass: &mut Pass<'_>, id: &JobId, job: &Job) -> bool 
             );
             pass.plan.commands.push(Command::FailDeployment {
                 deployment: deployment.id,
-                reason: pass.state.stored_reason(why.into()),
+                reason: why.into(),
                 revert: false,
             });
         }
@@ -144,7 +144,7 @@ pub(super) fn update_status(pass: &mut Pass<'_>, id: &JobId, job: &Job) -> bool 
     };
     pass.plan.commands.push(Command::FailDeployment {
         deployment: deployment.id,
-        reason: pass.state.stored_reason(why),
+        reason: why.truncated(usize::MAX),
         revert: job.spec().update.auto_revert,
     });
     true

@@ -41,7 +41,7 @@ pub(super) fn plan(pass: &mut Pass<'_>) {
             node: node.name.clone(),
             agent_id: node.agent_id,
             state: NodeState::Lost,
-            reason: pass.state.stored_reason(Reason::NoHeartbeat { timeout: inputs.node_timeout }),
+            reason: Reason::NoHeartbeat { timeout: inputs.node_timeout },
         });
     }
 }

@@ -79,7 +79,7 @@ impl<'s> Pass<'s> {
     }
 
     pub(super) fn give_up(&mut self, alloc: AllocId, why: Reason) {
-        self.given_up.push((alloc, self.state.stored_reason(why)));
+        self.given_up.push((alloc, why.truncated(usize::MAX)));
     }
 
     fn jobs(&self, scope: &PlanScope) -> Vec<(&'s JobId, &'s Job)> {

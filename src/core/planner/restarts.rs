@@ -20,7 +20,6 @@ use crate::state::{Job, JobChange, State};
 pub fn outdated_replicas(state: &State, job: &Job, waits: bool) -> BTreeSet<AllocId> {
     let mut outdated = BTreeSet::new();
     if !(waits || has_gone_back(job))
-        || !state.has(Rule::DependencyRestarts)
         || state.latest_deployment(job).is_none_or(|own| own.status == DeploymentStatus::Paused)
     {
         return outdated;

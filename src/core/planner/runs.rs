@@ -132,7 +132,7 @@ fn plan_schedules(pass: &mut Pass<'_>, id: &JobId, job: &Job) {
             pass.plan.schedule_replan(next + delay);
         }
         let job = id.clone();
-        let due = if schedule.zone.is_utc() || !pass.state.has(Rule::RunTimes) {
+        let due = if schedule.zone.is_utc() {
             RunChange::Due { job, version, trigger, expected, times, next }
         } else {
             let times = times.into_iter().map(|at| RunTime::in_zone(at, &schedule.zone)).collect();

@@ -116,23 +116,6 @@ impl Change for AccessChange {
         "change_access"
     }
 
-    fn format(&self) -> u32 {
-        if matches!(self, Self::RecordCertificate { .. }) {
-            return Rule::LastCertificates.format();
-        }
-        if matches!(self, Self::AdmitBySecret { .. } | Self::DeclareToken { .. }) {
-            return Rule::DeclaredAccess.format();
-        }
-        let Self::CreateToken { token, .. } = self else { return Rule::Access.format() };
-        if token.allow.iter().any(|one| one.needs_fifth_format()) {
-            Rule::PushedImages.format()
-        } else if token.allow.iter().any(|one| one.needs_third_format()) {
-            Rule::FinerPermissions.format()
-        } else {
-            Rule::Access.format()
-        }
-    }
-
     fn base_work(&self, state: &State) -> u64 {
         work::of(self) + state.access.rows_count() as u64 * cost::LOOKUP
     }

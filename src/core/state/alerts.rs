@@ -78,10 +78,6 @@ impl Change for AlertChange {
         "change_alerts"
     }
 
-    fn format(&self) -> u32 {
-        Rule::Alerts.format()
-    }
-
     fn base_work(&self, _: &State) -> u64 {
         work::of(self) + (ALERT_RULES_MAX + ALERTS_MAX) as u64 * cost::LOOKUP
     }

@@ -24,10 +24,6 @@ impl Change for AnomalyChange {
         "change_anomalies"
     }
 
-    fn format(&self) -> u32 {
-        Rule::Anomalies.format()
-    }
-
     fn base_work(&self, state: &State) -> u64 {
         self.0.len() as u64 * (cost::JOB + state.anomalies.jobs.len() as u64 * cost::LOOKUP)
     }

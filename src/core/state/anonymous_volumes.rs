@@ -47,21 +47,6 @@ impl State {
             && self.may_have_anonymous(alloc);
         has_returned.then_some(alloc)
     }
-
-    /// The node of such an allocation after its stop, in formats that don't record a return.
-    fn stopped_after_return(&self, id: &JobId, index: u32) -> Option<&NodeName> {
-        if self.has(Rule::AnonymousMoves) {
-            return None;
-        }
-        let left = self.jobs.get(id)?.volumes_left_on.as_ref()?;
-        let started =
-            self.allocs_of(id).filter(|alloc| alloc.index == index && alloc.began_at.is_some());
-        let last =
-            started.max_by_key(|alloc| (alloc.is_active(), !alloc.ended(), alloc.changed_at))?;
-        let is_stopped =
-            matches!(last.desired, Desired::Stop(StopReason::Updated | StopReason::JobStopped));
-        (is_stopped && last.node == *left && self.may_have_anonymous(last)).then_some(left)
-    }
 }
 
 impl ApplyContext<'_> {

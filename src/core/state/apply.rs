@@ -1,6 +1,5 @@
 //! Applies requests: the entry point of every change to the state.
 
-use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -9,12 +8,11 @@ use serde::{Deserialize, Serialize};
 
 use super::backlog::FollowUp;
 use super::format::Rule;
-use super::projects::ProjectChange;
-use super::runs::CellCount;
+use super::replay::CellCount;
 use super::table::Change;
 use super::variables::VariableChange;
 use super::{Command, Event, EventRecord, Rejected, RejectedCode, Reply, Request, State, cost};
-use crate::limits::{CHECK_WORK_MS, ENTRY_WORK_MAX, FORMAT_2_WORK_MS, REQUEST_WORK_MAX};
+use crate::limits::{CHECK_WORK_MS, ENTRY_WORK_MAX, REQUEST_WORK_MAX};
 use crate::match_command;
 use crate::model::name::JobId;
 use crate::model::reason::{Reason, legacy};
@@ -87,11 +85,11 @@ impl State {
         self.last = stamp;
         if let Command::WholeRequest { id, parts } = request.command {
             return match self.assemble_request(id, parts) {
-                Ok(whole) => self.apply_one(stamp, &whole).0,
+                Ok(whole) => self.apply_one(stamp, &whole),
                 Err(rejected) => ApplyOutcome::without_change(Err(rejected)),
             };
         }
-        self.apply_one(stamp, request).0
+        self.apply_one(stamp, request)
     }
 
     /// Like [`State::apply`], and then applies the whole backlog: for a copy of the state.
@@ -105,106 +103,32 @@ impl State {
         ApplyOutcome { unfinished: false, ..applied }
     }
 
-    /// Also returns whether the request has exceeded a bound of format 3.
-    fn apply_one(&mut self, stamp: Stamp, request: &Request) -> (ApplyOutcome, bool) {
-        if let Some(reply) = self.stored_reply(request) {
-            return (ApplyOutcome::without_change(reply), false);
+    fn apply_one(&mut self, stamp: Stamp, request: &Request) -> ApplyOutcome {
+        match self.stored_reply(request) {
+            Some(Err(stored)) if stored.message.is_empty() && self.has(Rule::RefusalValues) => {
+                return self.repeat_refusal(stamp, request, stored);
+            }
+            Some(reply) => return ApplyOutcome::without_change(reply),
+            None => {}
         }
-        let may_start_steps = match request.command {
-            Command::ChangeRuns(_) => true,
-            Command::Zk(_) | Command::ImportZk { .. } => false,
-            _ => !self.runs.is_idle(),
+        let applied = if self.has(Rule::BoundedWork) {
+            ApplyContext::new(self, stamp).apply_request(request)
+        } else {
+            self.apply_unbounded(stamp, request)
         };
-        let before = (may_start_steps && !self.has(Rule::BoundedWork)).then(|| self.clone());
-        let mut cells = if before.is_some() { CellCount::Trial(0) } else { CellCount::All };
-        loop {
-            let mut change = ApplyContext::new(self, stamp);
-            change.cells = cells;
-            change.trace = if change.state.has(Rule::Traces) { request.trace } else { None };
-            let orders = change.state.authored_orders(request);
-            let is_allowed = change.state.check_only_new(request);
-            let mut reply = is_allowed.and_then(|()| change.execute(&request.command));
-            if !change.state.has(Rule::RefusalReasons) {
-                reply = reply.map_err(|rejected| Rejected::new(rejected.code, rejected.message));
-            }
-            if reply.is_ok() {
-                let direct = change.events_so_far();
-                change.hold_versions(request);
-                change.follow_up();
-                change.update_plans();
-                change.note_drift(request, direct);
-                change.record_authors(request, orders);
-            }
-            if let (Some(again), Some(before)) = (change.cells.next_mode(), &before) {
-                (cells, *self) = (again, before.clone());
-                continue;
-            }
-            let unfinished = reply.is_ok() && !change.follow_ups.is_empty();
-            let work = cost::REQUEST + change.work.used();
-            let exceeded = change.exceeded.get();
-            let events = change.events;
-            debug_assert!(reply.is_ok() || events.is_empty(), "a refused command changes nothing");
-            self.store_reply(self.last, request, &reply);
-            return (ApplyOutcome { reply, events, work, unfinished }, exceeded);
-        }
+        self.store_reply(self.last, request, &applied.reply);
+        applied
     }
 
-    /// Whether [`State::check_bounds`] applies to a command.
-    pub fn needs_bounds_check(&self, command: &Command) -> bool {
-        let may_multiply = matches!(
-            command,
-            Command::SubmitJob { .. }
-                | Command::AdoptJob { .. }
-                | Command::RollbackJob { .. }
-                | Command::RestartJob { .. }
-                | Command::PutVariable { .. }
-                | Command::DeleteVariable { .. }
-                | Command::ChangeVariable(_)
-                | Command::ChangeRuns(_)
-                | Command::ChangeMarathon(_)
-                | Command::ChangeProject {
-                    change: ProjectChange::Create { .. } | ProjectChange::Set(_),
-                    ..
-                }
-        );
-        may_multiply && self.has(Rule::Workflows) && !self.has(Rule::BoundedWork)
-    }
-
-    /// In a cluster of format 2, whose `apply` has no bounds: refuses a request that would exceed
-    /// one of format 3, or take too long in one entry.
-    ///
-    /// # Errors
-    /// The bound.
-    pub fn check_bounds(&self, request: &Request) -> Result<(), Rejected> {
-        let too_large = |message: String| Err(Rejected::new(RejectedCode::TooLarge, message));
-        let mut copy = Self { format: Rule::BoundedWork.format(), ..self.clone() };
-        copy.last.index += 1;
-        let rest = Request::from(Command::Continue);
-        let mut next = request;
-        let mut work = 0;
-        loop {
-            let (applied, exceeded) = copy.apply_one(copy.last, next);
-            work += applied.work;
-            let failure = applied.events.iter().find_map(|record| match &record.event {
-                Event::RunChanged { job, step, message, .. } if message.is_failure() => {
-                    Some(format!("step {step} of {job} would have {}", legacy::text(message)))
-                }
-                _ => None,
-            });
-            match (applied.reply, failure) {
-                (Err(rejected), _) if exceeded => return Err(rejected),
-                (Ok(_), Some(failure)) if exceeded => return too_large(failure),
-                _ if work > FORMAT_2_WORK_MS * MILLISECOND => {
-                    return too_large(format!(
-                        "the request would hold up all others for more than {FORMAT_2_WORK_MS} ms; \
-                         upgrade every server to this release (see `orch server ls -o wide`), then \
-                         try again"
-                    ));
-                }
-                _ if applied.unfinished => next = &rest,
-                _ => return Ok(()),
-            }
-        }
+    /// The reply to the retry of a refused request. The state has no sentence for it, so that a
+    /// release can reword one; a trial on a copy gives that, if the cause is still there.
+    fn repeat_refusal(&self, stamp: Stamp, request: &Request, stored: Rejected) -> ApplyOutcome {
+        let trial = ApplyContext::new(&mut self.clone(), stamp).apply_request(request);
+        let refusal = match trial.reply {
+            Err(again) if again.without_sentence() == stored => again,
+            Ok(_) | Err(_) => stored.into_earlier_refusal(),
+        };
+        ApplyOutcome { work: trial.work, ..ApplyOutcome::without_change(Err(refusal)) }
     }
 
     /// A meter for work that can't be divided, such as filling in the templates of one job.
@@ -213,6 +137,15 @@ impl State {
             WorkMeter::new(CHECK_WORK_MS * MILLISECOND)
         } else {
             WorkMeter::unlimited()
+        }
+    }
+
+    /// A reason as the state stores it: as a value, or as the text of the formats without those.
+    pub(crate) fn stored_reason(&self, reason: Reason) -> Reason {
+        if self.has(Rule::ReasonValues) || reason.is_text() {
+            reason.truncated(usize::MAX)
+        } else {
+            legacy::text(&reason).into()
         }
     }
 
@@ -231,8 +164,6 @@ pub(super) struct ApplyContext<'s> {
     pub(super) follow_ups: Vector<Arc<FollowUp>>,
     /// Its work so far, which is exceeded when the rest has to wait for another entry.
     pub(super) work: WorkMeter,
-    /// Whether it has exceeded a bound of format 3.
-    pub(super) exceeded: Cell<bool>,
     /// The log entry of the request that it continues.
     pub(super) continues: Option<u64>,
     /// If it continues a request: the workflows for which it has emitted an event, so that planners
@@ -264,7 +195,6 @@ impl<'s> ApplyContext<'s> {
             events: Vec::new(),
             follow_ups: Vector::new(),
             work,
-            exceeded: Cell::new(false),
             continues: None,
             announced: BTreeSet::new(),
             started: 0,
@@ -279,20 +209,36 @@ impl<'s> ApplyContext<'s> {
 }
 
 impl ApplyContext<'_> {
+    /// Applies a request with all that follows from it.
+    pub(super) fn apply_request(&mut self, request: &Request) -> ApplyOutcome {
+        self.trace = if self.state.has(Rule::Traces) { request.trace } else { None };
+        let orders = self.state.authored_orders(request);
+        let is_allowed = self.state.check_only_new(request);
+        let mut reply = is_allowed.and_then(|()| self.execute(&request.command));
+        if !self.state.has(Rule::RefusalReasons) {
+            reply = reply.map_err(|rejected| Rejected::new(rejected.code, rejected.message));
+        }
+        if reply.is_ok() {
+            let direct = self.events_so_far();
+            self.hold_versions(request);
+            self.follow_up();
+            self.update_plans();
+            self.note_drift(request, direct);
+            self.record_authors(request, orders);
+        }
+        let unfinished = reply.is_ok() && !self.follow_ups.is_empty();
+        let events = std::mem::take(&mut self.events);
+        debug_assert!(reply.is_ok() || events.is_empty(), "a refused command changes nothing");
+        ApplyOutcome { reply, events, work: cost::REQUEST + self.work.used(), unfinished }
+    }
+
     /// Does work that can't be divided, with a meter of its own.
     pub(super) fn metered<T>(&self, work: impl FnOnce(&State, &WorkMeter) -> T) -> T {
         let meter = self.state.check_meter();
         let result = work(self.state, &meter);
         // What exceeds the meter is counted, and then not done.
         self.work.add(meter.used().min(CHECK_WORK_MS * MILLISECOND));
-        self.exceeded.set(self.exceeded.get() || meter.is_exceeded());
         result
-    }
-
-    /// The refusal of a request that exceeds a bound of format 3.
-    pub(super) fn beyond_bound(&self, message: String) -> Rejected {
-        self.exceeded.set(true);
-        Rejected::new(RejectedCode::TooLarge, message)
     }
 
     /// The number of events of this command so far.
@@ -391,7 +337,10 @@ impl ApplyContext<'_> {
             Command::ExpireZkSessions { sessions } => self.zk_expire(sessions),
             Command::ImportZk { name, step } => self.zk_import(name, step),
             Command::AdoptJob { spec, adoptions } => self.adopt_job(spec, adoptions),
-            Command::RaiseFormat { format } => self.raise_format(*format),
+            Command::RaiseFormat { format } => {
+                self.raise_format(*format);
+                Ok(Reply::Done)
+            }
             Command::RequestPart { id, number, bytes } => self.add_part(*id, *number, bytes),
             Command::WholeRequest { .. } => {
                 let message = "a request in parts can't contain another one";

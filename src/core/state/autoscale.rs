@@ -45,15 +45,6 @@ impl Change for ScalingChange {
         "change_scaling"
     }
 
-    fn format(&self) -> u32 {
-        match &self.action {
-            ScalingAction::Decide { decision, .. } if !decision.gap.is_empty() => {
-                Rule::ScalingGaps.format()
-            }
-            _ => Rule::Autoscaling.format(),
-        }
-    }
-
     fn base_work(&self, _: &State) -> u64 {
         cost::JOB
     }

@@ -6,8 +6,7 @@
 //!
 //! Work is counted (`model/work`, `cost`), not timed, so that all servers end an entry at the same
 //! place. What can't be divided has a meter of its own, and is refused beyond it. A limit applies
-//! to products too. Format 2 has no bounds: the server that receives a request tries it on a copy
-//! of format 3 (`State::check_bounds`).
+//! to products too.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

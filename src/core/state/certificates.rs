@@ -54,19 +54,6 @@ impl Change for CertificateChange {
         "change_certificates"
     }
 
-    fn format(&self) -> u32 {
-        match self {
-            Self::Put(_)
-            | Self::Remove(_)
-            | Self::SetAccount(_)
-            | Self::SetAnswers(_)
-            | Self::Failed(_) => Rule::Certificates.format(),
-            Self::SetOrder(..) | Self::ClearFailures(_) | Self::SetDirectory(_) => {
-                Rule::AcmeOrders.format()
-            }
-        }
-    }
-
     fn base_work(&self, state: &State) -> u64 {
         let table = &state.certificates;
         let rows = match self {

@@ -60,10 +60,6 @@ impl Change for StepChange {
         "change_step"
     }
 
-    fn format(&self) -> u32 {
-        Rule::DeploymentChecks.format()
-    }
-
     fn base_work(&self, _: &State) -> u64 {
         cost::JOB
     }

@@ -322,7 +322,7 @@ impl ApplyContext<'_> {
         if spec.expose.is_empty() {
             return Ok(spec.clone());
         }
-        self.state.check_routes(spec).map_err(|rejected| self.beyond_bound(rejected.message))?;
+        self.state.check_routes(spec)?;
         self.work.add_each(route_count(spec) + spec.expose.len(), cost::ROW);
         let spec = &self.with_successor_ranks(spec);
         let id = spec.id();

@@ -26,11 +26,26 @@ use crate::model::deployment::{Deployment, DeploymentId};
 use crate::model::name::{AllocId, JobId, NodeName, ProjectName, ServerName};
 use crate::model::node::Node;
 
+macro_rules! define_struct {
+    ($($(#[$doc:meta])* $visibility:vis $field:ident: $type:ty,)*) => {
+        /// The cluster's state. Cheap to clone, since tables share their structure.
+        #[derive(Debug, Clone)]
+        pub struct State {
+            $($(#[$doc])* $visibility $field: $type,)*
+        }
+
+        impl State {
+            /// The state to which the first entry of a log is applied. It has the first format.
+            pub fn before_log() -> Self {
+                Self { $($field: Default::default(),)* }
+            }
+        }
+    };
+}
+
 macro_rules! define_state {
     ($($field:ident: $table:ty => $row:ident,)*) => {
-        /// The cluster's state. Cheap to clone, since tables share their structure.
-        #[derive(Debug, Clone, Default)]
-        pub struct State {
+        define_struct! {
             pub(crate) cluster_id: u64,
             /// 0 if none was written yet, which means the first format.
             pub(crate) format: u32,

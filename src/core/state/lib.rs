@@ -58,6 +58,7 @@ pub mod query;
 pub mod recovery;
 pub mod rejected;
 pub mod releases;
+mod replay;
 mod replies;
 mod resize;
 mod restore;

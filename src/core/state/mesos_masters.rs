@@ -96,10 +96,6 @@ impl Change for MesosMasterChange {
         "change_mesos_masters"
     }
 
-    fn format(&self) -> u32 {
-        Rule::MesosMasters.format()
-    }
-
     fn base_work(&self, _: &State) -> u64 {
         match self {
             Self::SetAddress(..) => cost::ROW,

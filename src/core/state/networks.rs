@@ -98,21 +98,6 @@ impl Change for NetworkChange {
         "change_networks"
     }
 
-    fn format(&self) -> u32 {
-        let rule = |edit: &NetworkEdit| match edit {
-            NetworkEdit::DropTunnel(_) => Rule::LostNodeKeys,
-            NetworkEdit::AssignService(..) | NetworkEdit::ReleaseService(_) => {
-                Rule::ServiceAddresses
-            }
-            NetworkEdit::AssignReplica(..) | NetworkEdit::ReleaseReplica(..) => {
-                Rule::ReplicaAddresses
-            }
-            NetworkEdit::StartCommand(..) | NetworkEdit::EndCommand(..) => Rule::CommandAddresses,
-            _ => Rule::ClusterNetworks,
-        };
-        self.0.iter().map(|edit| rule(edit).format()).fold(Rule::ClusterNetworks.format(), u32::max)
-    }
-
     fn base_work(&self, _state: &State) -> u64 {
         self.0.len() as u64 * cost::JOB
     }

@@ -21,14 +21,6 @@ use crate::model::volume::VolumeEvent;
 use crate::model::volume_survey::VolumeSurvey;
 
 impl State {
-    /// A node's description as this cluster proposes and stores it.
-    pub fn stored_spec(&self, mut spec: NodeSpec) -> NodeSpec {
-        if !self.has(Rule::Capabilities) {
-            spec.capabilities = None;
-        }
-        spec
-    }
-
     /// Adds or updates a node in its table and the index of drains.
     pub(super) fn insert_node(&mut self, node: Node) {
         for (index, is_in) in [

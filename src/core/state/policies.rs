@@ -44,16 +44,6 @@ impl Change for PolicyChange {
         "change_rules"
     }
 
-    fn format(&self) -> u32 {
-        let Self::Put(policies) = self else { return Rule::Policies.format() };
-        let mut rules = policies.iter().flat_map(|policy| &policy.rules);
-        if rules.any(|rule| matches!(rule.check, PolicyCheck::Forbid(_))) {
-            Rule::ForbidPolicies.format()
-        } else {
-            Rule::Policies.format()
-        }
-    }
-
     fn base_work(&self, state: &State) -> u64 {
         work::of(self) + state.rules.scans_count() as u64 * cost::LOOKUP
     }

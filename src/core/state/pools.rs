@@ -55,15 +55,6 @@ impl Change for PoolChange {
         "change_pools"
     }
 
-    fn format(&self) -> u32 {
-        if let Self::Decide(_, decision) = self
-            && decision.status.template.as_ref().is_some_and(|node| node.capabilities.is_some())
-        {
-            return Rule::Capabilities.format();
-        }
-        Rule::Pools.format()
-    }
-
     fn base_work(&self, _: &State) -> u64 {
         work::of(self) + 4 * POOL_NODES_MAX as u64 * cost::LOOKUP
     }

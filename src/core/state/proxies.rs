@@ -45,14 +45,6 @@ impl Change for ProxyChange {
         "change_proxies"
     }
 
-    fn format(&self) -> u32 {
-        match self {
-            Self::Report(..) | Self::SetState(..) | Self::Remove(_) => Rule::ProxyRecords.format(),
-            Self::SetCapabilities(..) => Rule::Capabilities.format(),
-            Self::SetUnresolved { .. } => Rule::UnresolvedNodes.format(),
-        }
-    }
-
     fn base_work(&self, _: &State) -> u64 {
         work::of(self) + cost::ROW
     }

@@ -10,7 +10,6 @@ use super::certificates::CertificateTable;
 use super::znodes::{ZkImport, ZnodeTree};
 use super::{EventRecord, Job, Stamp, State, snapshot};
 use crate::model::allocation::{AllocStatus, Allocation, Assignment, Desired};
-use crate::model::capability::Capability;
 use crate::model::fetch::MESOS_SANDBOX;
 use crate::model::gpu::GpuUse;
 use crate::model::job::{JobSpec, Protocol, TaskSpec};
@@ -331,14 +330,7 @@ impl State {
             Some(user) => Arc::new(isolated((**spec).clone(), user)),
             None => spec.clone(),
         };
-        self.adapt_working_dirs(alloc, &mut spec);
-        // Agents up to 0.4.0 don't know `is_file`, and would create a directory.
-        let mut mounts = spec.tasks.iter().flat_map(|task| task.options.mounts.values());
-        if mounts.any(|how| how.is_file && how.create.is_some()) {
-            let tasks = Arc::make_mut(&mut spec).tasks.iter_mut();
-            let mounts = tasks.flat_map(|task| task.options.mounts.values_mut());
-            mounts.filter(|how| how.is_file).for_each(|how| how.create = None);
-        }
+        self.add_working_dirs(alloc, &mut spec);
         let mut owners = self.labelled_names(&spec);
         for grant in alloc.grant.volumes.iter().filter(|grant| grant.number > 0) {
             Arc::make_mut(&mut spec).tasks.iter_mut().for_each(|task| alloc.name_copies(task));
@@ -358,15 +350,9 @@ impl State {
         })
     }
 
-    /// An older agent gets the working directories of its release. A newer one also gets the sandbox
-    /// for apps that were stored without it: changing their jobs instead would restart their tasks.
-    fn adapt_working_dirs(&self, alloc: &Allocation, spec: &mut Arc<JobSpec>) {
-        if self.node(&alloc.node).is_some_and(|node| !node.can(Capability::DefaultWorkingDir)) {
-            if spec.needs_format_4() {
-                Arc::make_mut(spec).tasks.iter_mut().for_each(TaskSpec::translate_for_format_3);
-            }
-            return;
-        }
+    /// Adds the sandbox to apps that were stored without it: changing their jobs instead would
+    /// restart their tasks.
+    fn add_working_dirs(&self, alloc: &Allocation, spec: &mut Arc<JobSpec>) {
         let lacks_dir = |task: &TaskSpec| {
             task.is_from_marathon()
                 && task.image().is_some()

@@ -60,23 +60,30 @@ impl Rejected {
         Self::because(RejectedCode::NotFound, reason)
     }
 
-    /// The code of its reason, also if a server of an older format has refused.
+    /// The code of its reason, also if it was stored before reasons were.
     pub fn reason_code(&self) -> Option<&'static str> {
         self.reason.code().or_else(|| legacy::rejection_code(&self.message))
     }
 
-    /// As it is stored: without a sentence that its reason gives.
-    pub(super) fn into_stored(self) -> Self {
-        let is_given = self.message == legacy::text(&self.reason);
-        if is_given { Self { message: String::new(), ..self } } else { self }
+    /// Its code and reason.
+    pub(super) fn without_sentence(&self) -> Self {
+        Self { code: self.code, message: String::new(), reason: self.reason.clone() }
     }
 
-    /// The reverse.
-    pub(super) fn into_reply(self) -> Self {
-        if self.message.is_empty() {
-            Self { message: legacy::text(&self.reason), ..self }
+    /// Whether its reason gives its sentence.
+    pub(super) fn is_worded_by_reason(&self) -> bool {
+        self.message == legacy::text(&self.reason)
+    }
+
+    /// A stored refusal whose cause has gone, with a sentence.
+    pub(super) fn into_earlier_refusal(self) -> Self {
+        let message = if self.reason.is_empty() {
+            "the request was refused when it was first sent with this Idempotency-Key; to try it \
+             again, use a new key"
+                .to_owned()
         } else {
-            self
-        }
+            legacy::text(&self.reason)
+        };
+        Self { message, ..self }
     }
 }

@@ -14,9 +14,10 @@ use super::frameworks::LaunchRefusal;
 use super::time::{change_each, shift_all};
 use super::topics::TopicOutcome;
 use super::znodes::ZkReply;
-use super::{Rejected, RejectedCode, Request, Stamp, State};
+use super::{Rejected, RejectedCode, Request, Stamp, State, cost};
 use crate::limits::IDEMPOTENCY_KEPT;
 use crate::model::name::{AllocId, JobId, ProjectName};
+use crate::model::reason::legacy;
 use crate::model::time::Timestamp;
 use crate::model::topic::TopicError;
 
@@ -200,6 +201,7 @@ impl State {
         if self.has(Rule::KeyOwners) { request.key_owner.clone() } else { None }
     }
 
+    /// A refusal has no sentence if the state has [`Rule::RefusalValues`].
     pub(super) fn stored_reply(&self, request: &Request) -> Option<Result<Reply, Rejected>> {
         let key = request.idempotency_key.as_ref()?;
         self.own_reply(request, key).or_else(|| self.refuse_repetition(request, key).map(Err))
@@ -236,7 +238,13 @@ impl State {
             return None;
         }
         if is_same(&known) {
-            return Some(known.reply.clone().map_err(Rejected::into_reply));
+            return Some(known.reply.clone().map_err(|stored| {
+                if stored.message.is_empty() && !self.has(Rule::RefusalValues) {
+                    Rejected { message: legacy::text(&stored.reason), ..stored }
+                } else {
+                    stored
+                }
+            }));
         }
         let message =
             format!("the Idempotency-Key {key:?} was used for another request; use a new one");
@@ -253,7 +261,12 @@ impl State {
         if reply.as_ref().is_err_and(|rejected| rejected.code == RejectedCode::Unchecked) {
             return;
         }
-        let reply = reply.clone().map_err(Rejected::into_stored);
+        let reply = match reply {
+            Err(rejected) if self.has(Rule::RefusalValues) || rejected.is_worded_by_reason() => {
+                Err(rejected.without_sentence())
+            }
+            _ => reply.clone(),
+        };
         let owner = self.key_owner(request);
         let callerless_fingerprint =
             if self.has(Rule::KeysAcrossCallers) { request.callerless_fingerprint } else { None };
@@ -265,6 +278,19 @@ impl State {
             owner,
         };
         self.replies.put(key.clone(), stored);
+    }
+
+    /// Migrates the stored replies to [`Rule::RefusalValues`]; returns the work.
+    pub(super) fn drop_refusal_sentences(&mut self) -> u64 {
+        for (position, row) in &self.replies.all.clone() {
+            let (key, stored) = &**row;
+            if let Err(rejected) = &stored.reply {
+                let stored =
+                    StoredReply { reply: Err(rejected.without_sentence()), ..stored.clone() };
+                self.replies.all.insert(*position, Arc::new((key.clone(), stored)));
+            }
+        }
+        self.replies.all.len() as u64 * cost::LOOKUP
     }
 
     pub(super) fn expire_replies_before(&mut self, before: Timestamp) {

@@ -193,6 +193,9 @@ impl ApplyContext<'_> {
                 .restore_project(project, &restored, options.replace_topics)
                 .map(|()| Reply::Done);
         }
+        if self.state.has(Rule::AllPermissions) && !restored.has(Rule::AllPermissions) {
+            restored.complete_permissions();
+        }
         let saved = restored.clone();
         let now: &State = self.state;
         if options.keep_zk {

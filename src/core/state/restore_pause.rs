@@ -199,21 +199,12 @@ impl State {
         paused.map(|(object, _)| object).filter(|object| !restored.contains(object)).collect()
     }
 
-    /// Refuses a cluster whose servers can't all record a rehearsal.
-    pub fn check_rehearsal_format(&self) -> Result<(), Rejected> {
-        if self.has(Rule::RestorePauses) {
-            return Ok(());
-        }
-        conflict("--rehearsal needs format 5; upgrade every server to this release".to_owned())
-    }
-
     /// Refuses a rehearsal that would pause a cluster in use. `only` is the project to restore.
     pub(crate) fn check_rehearsal(
         &self,
         saved: &Self,
         only: Option<&ProjectName>,
     ) -> Result<(), Rejected> {
-        self.check_rehearsal_format()?;
         if self.is_rehearsal() {
             return Ok(());
         }

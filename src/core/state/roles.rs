@@ -45,34 +45,6 @@ impl Change for RoleChange {
         "change_roles"
     }
 
-    fn format(&self) -> u32 {
-        let rule = match self {
-            Self::ExtendOlderThan(_) => Rule::RoleExtension,
-            Self::Put(role)
-                if role.rules.iter().any(|rule| rule.permission.needs_fifth_format()) =>
-            {
-                Rule::PushedImages
-            }
-            Self::Put(role)
-                if role.rules.iter().any(|rule| rule.permission.needs_third_format()) =>
-            {
-                Rule::FinerPermissions
-            }
-            Self::Bind(one) | Self::Unbind(one) if matches!(one.subject, Subject::Source(_)) => {
-                Rule::Sources
-            }
-            Self::PutIssuer(issuer)
-                if issuer
-                    .provider()
-                    .is_some_and(|provider| provider.groups_separator.is_some()) =>
-            {
-                Rule::GroupsSeparator
-            }
-            _ => Rule::CustomRoles,
-        };
-        rule.format()
-    }
-
     fn base_work(&self, state: &State) -> u64 {
         let rows = state.roles.rows_count() + state.access.rows_count();
         work::of(self) + rows as u64 * cost::LOOKUP
@@ -357,6 +329,40 @@ impl State {
     /// Custom roles, bindings and issuers.
     pub fn roles(&self) -> &Roles {
         &self.roles
+    }
+
+    /// What a caller needs in order to count as having all permissions.
+    pub fn all_permissions(&self) -> impl Iterator<Item = Permission> + use<> {
+        let has_images = self.has(Rule::AllPermissions);
+        Permission::all().filter(move |one| has_images || !one.needs_fifth_format())
+    }
+
+    /// Migrates the custom roles and tokens to [`Rule::AllPermissions`]; returns the changed roles.
+    pub(super) fn complete_permissions(&mut self) -> Vec<RoleName> {
+        let missing = |has: &dyn Fn(Permission) -> bool| -> BTreeSet<Permission> {
+            if !Permission::all_of_format_4().all(has) {
+                return BTreeSet::new();
+            }
+            Permission::all().filter(|one| !has(*one)).collect()
+        };
+        for token in self.access.clone().tokens() {
+            let gained = missing(&|one| token.allows(one, None));
+            if !gained.is_empty() {
+                let allow = &token.allow | &gained;
+                self.access.put_token(Arc::new(ApiToken { allow, ..(**token).clone() }));
+            }
+        }
+        let mut changed = Vec::new();
+        for role in self.roles.clone().custom() {
+            let gained = missing(&|one| role.rules.iter().any(|rule| rule.allows(one, None)));
+            if !gained.is_empty() {
+                let mut role = (**role).clone();
+                role.rules.extend(gained.into_iter().map(RoleRule::from));
+                changed.push(role.name.clone());
+                self.roles.put_row(RoleRow::Role(Arc::new(role)));
+            }
+        }
+        changed
     }
 
     /// The change that lets roles and tokens of format 2 grant the built-in roles again, if any needs

@@ -62,14 +62,6 @@ impl Change for SecretChange {
         "change_secrets"
     }
 
-    fn format(&self) -> u32 {
-        match self {
-            Self::RestoreWithoutKeys { keep_zk: true, .. } => Rule::ZkRestores.format(),
-            Self::RemoveUnchanged { .. } => Rule::PreviewSettings.format(),
-            _ => Rule::Secrets.format(),
-        }
-    }
-
     fn base_work(&self, _: &State) -> u64 {
         work::of(self) + PROJECT_SECRETS_MAX as u64 * cost::SCAN
     }

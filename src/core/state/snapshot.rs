@@ -341,7 +341,7 @@ pub fn read_up_to(input: &mut dyn Read, known: u32) -> Result<State, SnapshotErr
     if version != VERSION {
         return Err(SnapshotError::Version(version));
     }
-    let mut state = State::default();
+    let mut state = State::before_log();
     let mut count = 0;
     let mut bytes = Vec::new();
     let mut trees = RowReader::default();

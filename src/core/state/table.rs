@@ -21,8 +21,8 @@ pub(crate) trait Table {
     where
         Self: Sized;
 
-    /// All rows, ordered by key. An unused table has none, so that older releases can read the
-    /// snapshot.
+    /// All rows, ordered by key. An unused table has none, so that the release before can read
+    /// the snapshot.
     fn rows(&self) -> impl Iterator<Item = Self::Row>
     where
         Self: Sized;
@@ -76,7 +76,9 @@ pub(crate) trait Change {
     fn name(&self) -> &'static str;
 
     /// The [format](super::format) that a server has to support to apply it like all others.
-    fn format(&self) -> u32;
+    fn format(&self) -> u32 {
+        super::format::FORMAT_MIN
+    }
 
     /// The maximum size of its encoded request.
     fn bytes_max(&self) -> usize {

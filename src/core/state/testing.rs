@@ -21,7 +21,7 @@ use crate::{ApplyContext, Event, Rejected, Stamp, State};
 
 /// An empty state of this format, without the projects that `RaiseFormat` creates.
 pub fn with_format(format: u32) -> State {
-    State { format, ..State::default() }
+    State { format, ..State::before_log() }
 }
 
 pub fn stored_replies(state: &State) -> usize {

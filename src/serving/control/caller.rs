@@ -47,8 +47,8 @@ pub struct Caller {
     pub may_send_migration: bool,
     /// Whether its request may only create: it has `If-None-Match: *`.
     pub only_new: bool,
-    /// Whether the cluster has [`Rule::FinerPermissions`], without which no custom role can have them.
-    has_finer_permissions: bool,
+    /// Whether the cluster has [`Rule::AllPermissions`].
+    needs_image_permissions: bool,
     name: String,
 }
 
@@ -96,7 +96,7 @@ impl Caller {
             }
             caller.source = IdentitySource::Secret;
             caller.granted = state.roles().of(token);
-            caller.has_finer_permissions = state.has(Rule::FinerPermissions);
+            caller.needs_image_permissions = state.has(Rule::AllPermissions);
         }
         caller
     }
@@ -136,7 +136,7 @@ impl Caller {
             trace: None,
             may_send_migration: false,
             only_new: false,
-            has_finer_permissions: true,
+            needs_image_permissions: true,
             name,
         }
     }
@@ -197,7 +197,11 @@ impl Caller {
 
     /// Whether it may do everything.
     pub fn may_all(&self) -> bool {
-        Permission::all_of_format_4().all(|permission| self.may(permission, None))
+        self.all_permissions().all(|permission| self.may(permission, None))
+    }
+
+    fn all_permissions(&self) -> impl Iterator<Item = Permission> {
+        Permission::all().filter(|one| self.needs_image_permissions || !one.needs_fifth_format())
     }
 
     /// Whether it may do something with one name.
@@ -327,29 +331,31 @@ impl Caller {
         })
     }
 
-    /// Whether it must have a permission to grant it. Not one that no role can have in this cluster's
-    /// format, nor one of format 5 if it has the rest of a built-in role with that: it could grant
-    /// that role before.
+    /// Whether it must have a permission to grant it. Not one on images if it has the rest of a built-in
+    /// role with that: stored roles and the ceilings of sources lack those, and grant such roles.
     pub fn is_needed_to_grant(
         &self,
         permission: Permission,
         project: Option<&ProjectName>,
     ) -> bool {
         if !permission.needs_fifth_format() {
-            return self.has_finer_permissions || !permission.needs_third_format();
+            return true;
         }
         let has_rest = |role: Role| {
             Permission::all_of_format_4()
                 .filter(|one| one.is_in_project() && role.allows(*one))
-                .all(|one| self.may(one, project) || !self.is_needed_to_grant(one, project))
+                .all(|one| self.may(one, project))
         };
         !Role::ALL.iter().any(|role| role.allows(permission) && has_rest(*role))
     }
 
     /// Refuses a caller without full permissions; `what` is why they are needed.
     pub fn needs_all(&self, what: &str) -> Result<(), Problem> {
-        let all: Vec<_> = Permission::all().map(RoleRule::from).collect();
-        self.needs_rules(&all, None, &format!("{what} all permissions"))
+        let checked = self.all_permissions().try_for_each(|one| self.needs(one, None));
+        checked.map_err(|problem| {
+            let detail = format!("{what} all permissions, and {}", problem.detail);
+            Problem { detail, ..problem }
+        })
     }
 
     /// Refuses the caller unless it has the permission for all names.

@@ -185,7 +185,7 @@ impl fmt::Display for OtherWriter {
     }
 }
 
-/// All that decides on expiry, beside the snapshots. Leaders of 0.4.0 send the first four fields.
+/// All that decides on expiry, beside the snapshots.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ExpiryQuery {
@@ -200,8 +200,6 @@ pub struct ExpiryQuery {
     pub only: Option<BTreeSet<String>>,
     pub guard: ExpiryGuard,
     pub cluster: u64,
-    /// The nodes of the cluster whose agents may write snapshots without its ID.
-    pub older_nodes: BTreeSet<String>,
     /// The IDs that the leader has listed. No data is removed after a listing that omits one.
     pub listed: BTreeSet<String>,
 }
@@ -213,18 +211,9 @@ pub struct ExpiryDecision {
     pub outcome: ExpiryOutcome,
 }
 
-/// The warning of a run below format 5, where the state has neither a guard nor a census.
-pub const EXPIRY_WAITS: &str = "no snapshot expires until the cluster has format 5; upgrade all \
-    servers, see: orch help upgrade";
-
 impl ExpiryQuery {
-    /// Whether a leader of 0.4.0 has sent it.
-    pub fn is_of_older_leader(&self) -> bool {
-        self.cluster == 0
-    }
-
     /// The cluster's own snapshots. One without an ID is another's if this cluster had begun to
-    /// mark its series, or to mark others and does not know that one, unless its node is too old.
+    /// mark its series, or to mark others and does not know that one.
     fn own<'s>(&self, all: &'s [BackupSnapshot]) -> BTreeMap<&'s str, Timestamp> {
         let with_id = all.iter().filter(|one| one.writer() == Some(self.cluster));
         let known = with_id.flat_map(|one| &one.items).map(|item| &item.series);
@@ -243,7 +232,6 @@ impl ExpiryQuery {
                 }
                 Some(_) => false,
                 None if self.guard.is_guest || was_in_use => false,
-                None if self.older_nodes.contains(&one.host) => true,
                 None if self.guard.found.unmarked_since.is_some_and(|at| at <= one.at) => false,
                 None if marked.is_empty() => true,
                 None => series.all(|it| known.contains(it) && !marked.contains(it)),
@@ -294,8 +282,7 @@ impl ExpiryQuery {
         let began = own.values().min();
         outcome.other = all.iter().filter(|one| is_foreign(one)).find_map(|one| {
             let cluster = one.writer();
-            let is_concurrent = began.is_some_and(|at| *at < one.at)
-                && (cluster.is_some() || !self.older_nodes.contains(&one.host));
+            let is_concurrent = began.is_some_and(|at| *at < one.at);
             let is_shown = is_concurrent || (self.guard.is_guest && one.backup == self.backup);
             is_shown.then_some(OtherWriter { cluster, at: one.at, is_concurrent })
         });

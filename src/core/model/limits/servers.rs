@@ -34,8 +34,6 @@ pub const MARATHON_WORK_MS: u64 = 2000;
 pub const RELEASE_WORK_MS: u64 = 200;
 /// Estimated time to undo one release, in milliseconds.
 pub const UNDO_WORK_MS: u64 = 1000;
-/// Estimated time to apply one request in a cluster of format 2, in milliseconds. Internal.
-pub const FORMAT_2_WORK_MS: u64 = 5000;
 /// Bytes of one row of a snapshot, which may be a job with all its versions. Internal.
 pub const SNAPSHOT_ROW_BYTES_MAX: usize = 1 << 30;
 /// Bytes of one chunk of a snapshot that is restored through the log. Internal.

@@ -46,9 +46,6 @@ pub fn decide(
     let steps = deployment.judged_steps()?;
     let job = state.job(&deployment.job)?;
     let is_paused = deployment.running_steps().is_none();
-    if is_paused && !state.has(Rule::PausedChecks) {
-        return None;
-    }
     let is_ready = matches!(mode(state, job, Some(deployment)), DeploymentMode::Beside(_))
         && !inputs.has_suspect_canary
         && promotable_since(state, now, job, deployment).is_some();
@@ -104,30 +101,6 @@ pub(super) fn step_wait(
             (until, then) = (Some(since + time), "the deployment continues");
         }
         Some(UpdateStep::Traffic(_)) | None => {}
-    }
-    let mut canaries = state.live_of(id).filter(|alloc| state.is_canary(alloc));
-    let is_old = |node: &NodeName| {
-        state.node(node).is_some_and(|node| !node.can(Capability::LabelsCanaries))
-    };
-    if let Some(canary) =
-        canaries.find(|alloc| steps.spec.checks.query.is_some() && is_old(&alloc.node))
-    {
-        let node = &canary.node;
-        what.push_str(&format!(
-            " (warning: checks.query may miss the canary on {node}; upgrade its agent)"
-        ));
-    }
-    let older_proxy = state.proxies().all().find(|proxy| {
-        steps.is_checking()
-            && proxy.state == NodeState::Ready
-            && proxy.capabilities.is_none()
-            && state.job(id).is_some_and(|job| proxy.serves(job.spec()))
-    });
-    if let Some(proxy) = older_proxy {
-        let name = &proxy.name;
-        what.push_str(&format!(
-            " (warning: proxy {name} may not report stalled responses; finish the upgrade)"
-        ));
     }
     PendingCondition { what, since, until, then: then.to_owned() }
 }

@@ -170,7 +170,7 @@ impl ServiceScaler {
             (false, _) => cause,
         };
         let inputs = readings.into_iter().map(|(_, reading)| reading).collect();
-        let is_shown = limit == Some(ScalingLimit::NoMeasurements) && state.has(Rule::ScalingGaps);
+        let is_shown = limit == Some(ScalingLimit::NoMeasurements);
         let gap = if is_shown { gap.unwrap_or_default() } else { Default::default() };
         ScalingDecision { from, to, cause, inputs, limit, gap }
     }

@@ -33,15 +33,12 @@ impl ShapeKey {
             return Self::Single(id.clone());
         }
         let task = |task: &TaskSpec| {
-            let TaskSpec { resources, ports, volumes, options, legacy_environment, .. } = task;
-            // These decide whether an older agent can run it.
-            let checks: Vec<_> = task.checks().collect();
-            let runtime = (task.runtime.as_str(), checks, task.names_mesos_sandbox());
-            format!("{:?}", (runtime, resources, ports, volumes, options, legacy_environment))
+            let TaskSpec { resources, ports, volumes, options, .. } = task;
+            format!("{:?}", (task.runtime.as_str(), resources, ports, volumes, options))
         };
         let gang = spec.placement.gang.then(|| job.replicas());
-        let flags = (spec.restart.until_success, spec.is_from_marathon());
-        let mut text = format!("{:?}", (&id.project, spec.priority, &spec.placement, gang, flags));
+        let is_app = spec.is_from_marathon();
+        let mut text = format!("{:?}", (&id.project, spec.priority, &spec.placement, gang, is_app));
         text.push_str(&format!("{:?}", job.image_needs(job.current().version)));
         text.extend(spec.tasks.iter().map(task));
         // Its proxies may not resolve every node.

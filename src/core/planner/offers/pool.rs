@@ -279,7 +279,6 @@ impl OfferPool {
 
     fn may_use(&self, state: &State, job: &JobId, node: &Node) -> bool {
         node.is_schedulable()
-            && node.can(Capability::RunsFrameworkTasks)
             && !self.reserved.contains(&node.name)
             && state.inactive_block(&job.project).is_none()
             && state.projects().exclusion(&job.project, node).is_none()

@@ -98,7 +98,7 @@ impl Trial {
         }
         for name in names {
             if self.state.node(name).is_none() {
-                let spec = self.state.stored_spec(expected_node(spec, status, name));
+                let spec = expected_node(spec, status, name);
                 self = self.after(Command::RegisterNode { spec });
             }
         }

@@ -454,7 +454,6 @@ impl<'s> PlacementRequest<'s> {
             (
                 step,
                 [size.cpu_milli, size.memory, size.disk, size.gpu_total_milli()],
-                self.is_budgeted(state),
                 xxh3_64(format!("{:?}", self.image_needs(state)).as_bytes()),
             )
         });
@@ -464,12 +463,5 @@ impl<'s> PlacementRequest<'s> {
     /// The only node that it can have, if it is bound to one.
     pub(super) fn only_node(&self, state: &'s State) -> Option<&'s NodeName> {
         self.node.or_else(|| self.home(state))
-    }
-
-    /// Whether it is a step under a budget. Runs of one workflow differ in that by their parents.
-    pub(super) fn is_budgeted(&self, state: &State) -> bool {
-        self.step.is_some_and(|(step, _)| {
-            state.is_budgeted(&RunId { job: self.id.clone(), number: self.index }, step)
-        })
     }
 }

@@ -401,12 +401,6 @@ fn requirement_refusal(spec: &JobSpec, node: &Node) -> Option<NodeRefusal> {
             return Some(NodeRefusal::Constraint { rule: rule.to_string() });
         }
     }
-    if spec.restart.until_success && !node.can(Capability::TaskOptions) {
-        return Some(NodeRefusal::Option { option: "restart.condition", needs: "a newer agent" });
-    }
-    if spec.placement.has_patterns() && !node.can(Capability::TaskOptions) {
-        return Some(NodeRefusal::Option { option: "constraints with =~", needs: "a newer agent" });
-    }
     for task in &spec.tasks {
         let runtime = task.runtime.as_str();
         if !node.runtimes.contains(runtime) {
@@ -421,8 +415,7 @@ fn requirement_refusal(spec: &JobSpec, node: &Node) -> Option<NodeRefusal> {
             return Some(NodeRefusal::ClusterNetwork { why: why.to_owned() });
         }
         for mount in &task.volumes {
-            let is_allowed = mount.is_public()
-                || (mount.is_time_zone() && node.can(Capability::MountsTimeZones));
+            let is_allowed = mount.is_public() || mount.is_time_zone();
             if let VolumeSource::Path(path) = &mount.source
                 && !is_allowed
                 && !node.volume_roots.iter().any(|root| Path::new(path).starts_with(root))
@@ -453,12 +446,6 @@ pub(super) fn kind_refusal(
     images: &ImageNeeds,
     node: &Node,
 ) -> Option<NodeRefusal> {
-    if request.step.is_some() && !node.can(Capability::ReportsUsage) && request.is_budgeted(state) {
-        return Some(NodeRefusal::Option { option: "budget", needs: "a newer agent" });
-    }
-    if request.step.is_some() && !node.can(Capability::TaskOptions) {
-        return Some(NodeRefusal::Option { option: "steps", needs: "a newer agent" });
-    }
     status_refusal(node)
         .or_else(|| project_refusal(state, request.spec, node))
         .or_else(|| requirement_refusal(request.spec, node))

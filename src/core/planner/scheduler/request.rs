@@ -35,7 +35,7 @@ pub(crate) struct PlacementRequest<'s> {
 
 /// Job, version, and step with its resources, whether it has a budget, and a hash of what its
 /// images need: replicas with the same key fit on the same nodes.
-pub(crate) type EquivalenceKey<'s> = (&'s JobId, u64, Option<(u16, [u64; 4], bool, u64)>);
+pub(crate) type EquivalenceKey<'s> = (&'s JobId, u64, Option<(u16, [u64; 4], u64)>);
 
 /// Nodes that were asked to fetch the images of a replica.
 #[derive(Debug, Clone, Copy, Default)]

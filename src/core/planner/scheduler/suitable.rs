@@ -21,8 +21,6 @@ pub(super) struct SuitableCache(VecDeque<(JobRequirements, Arc<SuitableNodes>)>)
 /// The first job of a kind.
 struct JobRequirements {
     spec: Box<JobSpec>,
-    is_step: bool,
-    is_budgeted: bool,
     images: ImageNeeds,
 }
 
@@ -57,8 +55,6 @@ impl SuitableCache {
         let (kind, suitable) = known.and_then(|at| self.0.remove(at)).unwrap_or_else(|| {
             let kind = JobRequirements {
                 spec: Box::new(request.spec.clone()),
-                is_step: request.step.is_some(),
-                is_budgeted: request.is_budgeted(state),
                 images: request.image_needs(state),
             };
             (kind, Arc::new(SuitableNodes::new(state, nodes, request)))
@@ -114,27 +110,20 @@ impl JobRequirements {
         let goes_anywhere = |spec: &JobSpec| {
             state.projects().get(&spec.project).is_none_or(|own| own.settings.nodes.is_empty())
         };
-        let needs =
-            |check: &HealthCheck| (check.has_unpublished_port(), check.unhealthy_after.is_some());
         let is_same = |(one, other): (&TaskSpec, &TaskSpec)| {
             one.runtime.as_str() == other.runtime.as_str()
                 && one.resources.gpu_model == other.resources.gpu_model
                 && (one.resources.gpu > 0) == (other.resources.gpu > 0)
                 && (one.resources.gpu_milli > 0) == (other.resources.gpu_milli > 0)
                 && one.volumes == other.volumes
-                && one.legacy_environment == other.legacy_environment
                 && one.options == other.options
-                && one.checks().map(needs).eq(other.checks().map(needs))
-                && one.names_mesos_sandbox() == other.names_mesos_sandbox()
         };
-        self.is_step == request.step.is_some()
+        one.is_from_marathon() == other.is_from_marathon()
             && one.placement.require == other.placement.require
             && one.placement.prefer == other.placement.prefer
             && one.placement.spread == other.placement.spread
-            && one.restart.until_success == other.restart.until_success
             && one.tasks.len() == other.tasks.len()
             && one.tasks.iter().zip(&other.tasks).all(is_same)
-            && self.is_budgeted == request.is_budgeted(state)
             && self.images == request.image_needs(state)
             && (one.project == other.project || (goes_anywhere(one) && goes_anywhere(other)))
     }

@@ -37,7 +37,7 @@ pub fn changes(
 ) -> SyncChanges {
     let digest = CommitInputs::digest_of(wanted.iter().map(|write| write.digest));
     let has_effect =
-        !state.has(Rule::CommitEffects) || state.has_effect(id, source, commit, digest);
+        state.has_effect(id, source, commit, digest);
     let may_end_hold = source.may_end_hold(commit);
     if may_end_hold && !has_effect {
         return SyncChanges { writes: Vec::new(), blocked: false };
@@ -63,7 +63,7 @@ pub fn changes(
     let mut writes: Vec<_> =
         wanted.iter().filter(|one| is_due(one) || is_restored(one)).cloned().collect();
     writes.iter_mut().for_each(|write| keep_deployed(state, (source, commit), wanted, write));
-    if source.hold.as_deref() == Some(commit) && state.has(Rule::JobReleases) {
+    if source.hold.as_deref() == Some(commit) {
         skip_migrations(state, (source, commit), wanted, &mut writes);
     }
     let ranks = topological_ranks(wanted.iter().filter_map(|write| match &write.action {
@@ -173,10 +173,7 @@ fn prunes_last(
 ) -> bool {
     let starts_pipeline = source.synced() != Some(commit)
         && source.applied.last().is_some_and(|last| !last.pipeline.is_empty());
-    state.has(Rule::JobReleases)
-        && (!puts.is_empty()
-            || starts_pipeline
-            || readiness(state, id, source) != ReleaseProgress::Done)
+    !puts.is_empty() || starts_pipeline || readiness(state, id, source) != ReleaseProgress::Done
 }
 
 /// The action for one of the `services` that are pruned last, or for what they use until then.

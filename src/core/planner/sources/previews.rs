@@ -126,7 +126,7 @@ pub fn preview_revocations(state: &State, id: &SourceId, now: Timestamp) -> Vec<
         let original = SecretId { project: settings.like.clone(), name: secret.name.clone() };
         let is_granted = settings.secrets && state.secrets().get(&original).is_some();
         let Some(newest) = versions.back() else { continue };
-        if is_granted || newest.by != by || !state.has(Rule::PreviewSettings) {
+        if is_granted || newest.by != by {
             continue;
         }
         let is_used = |spec: &JobSpec| spec.secrets().any(|name| *name == secret.name);

@@ -208,7 +208,7 @@ pub fn wait_for_work(
     busy.sort();
     busy.dedup();
     busy.truncate(SYNC_WRITES_MAX);
-    if busy.is_empty() || !state.has(Rule::WaitingSyncs) {
+    if busy.is_empty() {
         return WorkDecision::Continue(busy);
     }
     let Some(known) = source.waiting.as_ref().filter(|one| state.postponed(one.until, now) <= now)

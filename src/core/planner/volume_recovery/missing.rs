@@ -170,9 +170,8 @@ fn recorded(
     let status = state.copy_status(volume, copy);
     let mut obstacle = None;
     if matches!(status, CopyCondition::New | CopyCondition::Present) {
-        let node = state.node(&copy.node).filter(|node| node.lists_volumes())?;
+        state.node(&copy.node).filter(|node| node.lists_volumes())?;
         let is_unlisted = status == CopyCondition::Present
-            && node.can(Capability::ChecksVolumes)
             && inputs.listed(&copy.node, &id.copy(copy.number)).is_none();
         obstacle = Some(match inputs.nodes.get(&copy.node) {
             None => RecoveryObstacle::SilentNode(copy.node.clone()),

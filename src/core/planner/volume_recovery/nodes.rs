@@ -215,7 +215,6 @@ impl<'s> NodeChoice<'s> {
         let node = self.state.node(name)?;
         let is_suitable = node.eligible
             && node.blocking_fault().is_none()
-            && node.can(Capability::ChecksVolumes)
             && (node.has_engine() || set.iter().all(|(one, _)| one.id.is_process));
         if is_suitable { self.inputs.nodes.get(name) } else { None }
     }

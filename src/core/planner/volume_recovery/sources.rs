@@ -216,7 +216,7 @@ impl<'i> SourceSearch<'i> {
                 && volume.outdated_since(copy).is_none()
                 && !self.state.copy_status(volume, copy).is_gone()
         })?;
-        let command = self.state.use_command(&one.id.copy(copy.number), copy.node.as_str())?;
+        let command = self.state.use_command(&one.id.copy(copy.number), copy.node.as_str());
         Some(RecoveryObstacle::SpareCopy { node: copy.node.clone(), command })
     }
 

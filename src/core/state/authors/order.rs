@@ -213,7 +213,7 @@ impl State {
             StandingOrder::Backup(id) | StandingOrder::BackupCommand(id, _) => {
                 let Some(plan) = self.backup_plans.get(id) else { return (Vec::new(), None) };
                 if plan.spec.scope != BackupScope::Project {
-                    return (Permission::all_of_format_4().map(RoleRule::from).collect(), None);
+                    return (self.all_permissions().map(RoleRule::from).collect(), None);
                 }
                 let mut verbs = vec![Verb::Write, Verb::Exec];
                 if matches!(order, StandingOrder::Backup(_)) {

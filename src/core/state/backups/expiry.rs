@@ -3,7 +3,6 @@
 use crate::model::backup::{
     BackupId, BackupPlan, BackupRetention, ExpiryGuard, ExpiryQuery, SnapshotLineage,
 };
-use crate::model::capability::Capability;
 use crate::model::time::Timestamp;
 use crate::state::State;
 use crate::state::format::Rule;
@@ -11,15 +10,6 @@ use crate::state::format::Rule;
 impl State {
     pub(super) fn is_restored_from_other(&self) -> bool {
         self.volumes.former_clusters().iter().any(|id| *id != self.cluster_id)
-    }
-
-    /// Whether the backup may write to another cluster's repository, which it has not taken over.
-    pub fn is_backup_guest(&self, plan: &BackupPlan) -> bool {
-        if self.has(Rule::GuardedExpiry) {
-            plan.expiry.is_guest
-        } else {
-            self.is_restored_from_other()
-        }
     }
 
     /// What decides on the snapshot that a restore takes from this backup.
@@ -57,7 +47,6 @@ impl State {
             let keep = retention.keep.max(now.since(self.expiry_cutoff(retention.keep, now)));
             BackupRetention { keep, ..retention }
         };
-        let older = self.nodes().filter(|node| !node.can(Capability::KeepsSnapshots));
         ExpiryQuery {
             backup: id.to_string(),
             retention: extended(retention),
@@ -65,7 +54,6 @@ impl State {
             now,
             guard: ExpiryGuard { earlier: guard.earlier.map(extended), ..guard },
             cluster: self.cluster_id,
-            older_nodes: older.map(|node| node.name.to_string()).collect(),
             ..ExpiryQuery::default()
         }
     }

@@ -109,31 +109,6 @@ impl Change for BackupChange {
         "change_backup"
     }
 
-    fn format(&self) -> u32 {
-        match &self.action {
-            BackupAction::AcceptExpiry => Rule::GuardedExpiry.format(),
-            BackupAction::Put { spec, .. } if !spec.retention.periods.is_empty() => {
-                Rule::GuardedExpiry.format()
-            }
-            BackupAction::Report { report, .. } if report.expiry.is_some() => {
-                Rule::GuardedExpiry.format()
-            }
-            BackupAction::Compared { .. }
-            | BackupAction::AcceptLoss(_)
-            | BackupAction::Counted { .. }
-            | BackupAction::Wrote { .. }
-            | BackupAction::Uncount(..) => Rule::BackupLosses.format(),
-            BackupAction::Suspend => Rule::OrderAuthors.format(),
-            BackupAction::Put { spec, .. } if spec.has_part_settings() => {
-                Rule::BackupParts.format()
-            }
-            BackupAction::Report { report, .. } if !report.changed.is_empty() => {
-                Rule::BackupParts.format()
-            }
-            _ => Rule::VolumeBackups.format(),
-        }
-    }
-
     fn base_work(&self, state: &State) -> u64 {
         let saved = match &self.action {
             BackupAction::Report { saved, .. } => &saved[..],

@@ -64,10 +64,6 @@ impl Change for BudgetChange {
         "change_budgets"
     }
 
-    fn format(&self) -> u32 {
-        Rule::Budgets.format()
-    }
-
     fn base_work(&self, _: &State) -> u64 {
         4 * cost::ROW + work::of(self)
     }

@@ -1,7 +1,8 @@
 //! The rules that formats have added, each with its first format.
 //!
 //! Code asks for a rule, never for a format's number. A released rule never moves to another
-//! format, since old logs have to be applied as they were.
+//! format, since old logs have to be applied as they were. Up to `FORMAT_MIN`, a rule stays only if
+//! `apply` asks for it.
 
 /// Defines [`Rule`] from the rules of each format.
 macro_rules! rules {
@@ -428,5 +429,13 @@ rules! {
         CreateOnly,
         /// The state stores which proxies can't resolve the host name of a node.
         UnresolvedNodes,
+    }
+    // Release 0.6.0.
+    6 => {
+        /// Having all permissions includes those on images, and the custom roles and tokens that had
+        /// all others gain them.
+        AllPermissions,
+        /// The stored reply to a refused request has its code and reason, and no sentence.
+        RefusalValues,
     }
 }

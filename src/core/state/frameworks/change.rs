@@ -51,19 +51,6 @@ impl Change for FrameworkChange {
         "change_framework"
     }
 
-    fn format(&self) -> u32 {
-        match self {
-            Self::Launch { tasks, .. } if tasks.iter().any(|task| task.spec.needs_format_5()) => {
-                Rule::ConnectionKeys.format()
-            }
-            Self::Launch { tasks, .. } if tasks.iter().any(|task| task.spec.needs_format_4()) => {
-                Rule::JobKeysOfFormat4.format()
-            }
-            Self::Update { .. } => Rule::FrameworkUpdates.format(),
-            _ => Rule::Frameworks.format(),
-        }
-    }
-
     fn base_work(&self, state: &State) -> u64 {
         match self {
             Self::Subscribe { .. } => state.frameworks.all().len() as u64 * cost::LOOKUP,

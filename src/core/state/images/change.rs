@@ -73,10 +73,6 @@ impl Change for ImageChange {
         "change_images"
     }
 
-    fn format(&self) -> u32 {
-        Rule::PushedImages.format()
-    }
-
     fn base_work(&self, state: &State) -> u64 {
         let own = state.pushed_images.project(self.project());
         let rows = own.map_or(0, ProjectImages::row_count) + state.projects.all().len();

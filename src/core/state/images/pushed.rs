@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::ImagePins;
-use crate::model::capability::Capability;
+use crate::replay::AgentFeature;
 use crate::model::image::{ImageUpdate, names_registry};
 use crate::model::job::{JobKind, JobSpec, TaskSpec};
 use crate::model::name::ProjectName;
@@ -51,7 +51,7 @@ impl ImageNeeds {
         if !self.loads {
             return None;
         }
-        if !node.can(Capability::LoadsImages) {
+        if AgentFeature::LoadsImages.is_missing_on(node) {
             return Some(ImageMismatch::OldAgent);
         }
         // The nodes that a pool has yet to create have no facts.

@@ -25,22 +25,6 @@ impl Change for MarathonChange {
         "change_marathon"
     }
 
-    fn format(&self) -> u32 {
-        let Self::Deploy(deploy) = self else { return Rule::MarathonApi.format() };
-        let specs = || deploy.writes.iter().filter_map(|write| Some(&write.after.as_ref()?.spec));
-        if deploy.plan.own_ids {
-            Rule::OwnIds.format()
-        } else if specs().any(|spec| spec.needs_format_5()) {
-            Rule::ConnectionKeys.format()
-        } else if specs().any(|spec| spec.needs_format_4()) {
-            Rule::JobKeysOfFormat4.format()
-        } else if specs().any(|spec| spec.needs_format_3()) {
-            Rule::JobKeysOfFormat3.format()
-        } else {
-            Rule::MarathonApi.format()
-        }
-    }
-
     fn bytes_max(&self) -> usize {
         LARGE_REQUEST_BYTES_MAX
     }
@@ -103,7 +87,7 @@ impl ApplyContext<'_> {
     fn apply_write(&mut self, write: &JobWrite) -> Result<(), Rejected> {
         // The request is atomic, so that it can't be spread over several entries.
         if self.state.has(Rule::BoundedWork) && self.work.used() > MARATHON_WORK_MS * MILLISECOND {
-            return Err(self.beyond_bound(format!(
+            return Err(Rejected::new(RejectedCode::TooLarge, format!(
                 "the request would hold up all others for more than {MARATHON_WORK_MS} ms; change \
                  fewer apps at once"
             )));

@@ -47,21 +47,6 @@ impl Change for NotificationChange {
         "change_notifications"
     }
 
-    fn format(&self) -> u32 {
-        let rule = match self {
-            Self::PutReceiver(one) if one.kind == ReceiverKind::PagerDuty => Rule::ReceiverOptions,
-            Self::PutReceiver(one) if !one.filters.is_empty() => Rule::NotificationFilters,
-            Self::PutSilence(one, _)
-                if one.alert.is_empty() || !one.filters.is_empty() || one.starts_at.is_some() =>
-            {
-                Rule::NotificationFilters
-            }
-            Self::RecordPartial(..) => Rule::PartialDeliveries,
-            _ => Rule::Notifications,
-        };
-        rule.format()
-    }
-
     fn base_work(&self, state: &State) -> u64 {
         work::of(self)
             + match self {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::{OwnershipTable, SeparationExceptions};
 use crate::limits::{CHECK_WORK_MS, PROJECT_NAMES_MAX};
-use crate::model::capability::Capability;
+use crate::replay::AgentFeature;
 use crate::model::job::{JobSpec, TaskRuntime};
 use crate::model::name::{JobId, ProjectName};
 use crate::model::ownership::{ClusterName, NameClaim, NameKind, auth_jobs, names};
@@ -219,7 +219,7 @@ impl ApplyContext<'_> {
                     // Older agents make volumes without a label.
                     let unlabelled = *unlabelled.get_or_insert_with(|| {
                         self.work.add_each(self.state.nodes.len(), cost::SCAN);
-                        self.state.nodes.values().any(|node| !node.can(Capability::LabelsOwners))
+                        self.state.nodes().any(|node| AgentFeature::LabelsOwners.is_missing_on(node))
                     });
                     let owner = name.named_after().unwrap_or_else(|| spec.project.clone());
                     NameClaim::new(owner, adopts || external || unlabelled)

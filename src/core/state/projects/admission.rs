@@ -90,6 +90,14 @@ impl ApplyContext<'_> {
 }
 
 impl State {
+    /// In a project with a default for disk, no task is without a limit.
+    pub fn translate_disk(&self, job: &mut JobSpec) {
+        let project = self.projects.get(&job.project);
+        if let Some(default) = project.and_then(|own| own.settings.defaults.get(Measure::Disk)) {
+            job.limit_disk(default);
+        }
+    }
+
     /// The job as it is stored.
     ///
     /// # Errors

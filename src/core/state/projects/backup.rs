@@ -23,7 +23,7 @@ impl State {
             format: self.format,
             last: self.last,
             only_project: Some(name.clone()),
-            ..Self::default()
+            ..Self::before_log()
         };
         part.put_project((**project).clone());
         let jobs = self.jobs_of(name).filter(|(id, _)| self.frameworks.of_job(id).is_none());

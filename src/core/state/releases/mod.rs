@@ -87,10 +87,6 @@ impl Change for ReleaseChange {
         "change_release"
     }
 
-    fn format(&self) -> u32 {
-        Rule::JobReleases.format()
-    }
-
     fn base_work(&self, _: &State) -> u64 {
         0
     }

@@ -239,7 +239,6 @@ impl ApplyContext<'_> {
                     if self.state.has(Rule::BoundedRuns)
                         && name.len() > CONCURRENCY_GROUP_BYTES_MAX =>
                 {
-                    self.exceeded.set(true);
                     let got = name.len();
                     Err(format!("has {got} bytes; the maximum is {CONCURRENCY_GROUP_BYTES_MAX}"))
                 }

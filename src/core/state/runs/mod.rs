@@ -37,7 +37,6 @@ pub(crate) mod testing;
 mod topics;
 mod triggers;
 
-pub(super) use self::bounds::CellCount;
 pub use self::change::RunChange;
 pub(super) use self::control::RunAction;
 pub use self::control::{RunSelection, RunVerb};

@@ -147,7 +147,7 @@ impl ApplyContext<'_> {
         // A run that takes the place of others must not be refused because of them.
         let replaces = overlap == OverlapPolicy::Cancel && !earlier.is_empty();
         if !replaces && let Some(why) = self.project_is_full(&id.project, run.size()) {
-            return Err(self.beyond_bound(format!("{id} can't start: {}", legacy::text(&why))));
+            return Err(Rejected::new(RejectedCode::TooLarge, format!("{id} can't start: {}", legacy::text(&why))));
         }
         if replaces {
             let why = Reason::OverlapReplaced;

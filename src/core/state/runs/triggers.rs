@@ -217,18 +217,6 @@ impl Change for RunChange {
         "change_runs"
     }
 
-    fn format(&self) -> u32 {
-        let rule = match self {
-            Self::DueInZone { .. } => Rule::RunTimes,
-            Self::Backfill { .. } => Rule::Backfills,
-            Self::Cache(_) => Rule::StepCache,
-            Self::StartAlone { .. } | Self::MarkSucceeded { .. } => Rule::ChronosRuns,
-            Self::Control { verb: RunVerb::CancelNow, .. } => Rule::CleanupSteps,
-            _ => Rule::Workflows,
-        };
-        rule.format()
-    }
-
     fn base_work(&self, _: &State) -> u64 {
         0
     }

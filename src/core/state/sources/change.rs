@@ -24,52 +24,6 @@ impl Change for SourceChange {
         "change_source"
     }
 
-    fn format(&self) -> u32 {
-        let has_job = |action: &WriteAction, is_newer: fn(&JobSpec) -> bool| match action {
-            WriteAction::Put(ItemContent::Job(spec)) => is_newer(spec),
-            _ => false,
-        };
-        let rule = match &self.action {
-            SourceAction::Put(spec)
-                if spec
-                    .previews
-                    .as_ref()
-                    .is_some_and(|own| own.max.get(Measure::Images).is_some()) =>
-            {
-                Rule::PushedImages
-            }
-            SourceAction::Put(spec) if spec.needs_format_4() => Rule::SourceOptions,
-            SourceAction::Request(SyncRequest { accept_empty: true, .. })
-            | SourceAction::Rollback { accept_empty: true, .. } => Rule::AcceptedEmptyVolumes,
-            SourceAction::Rollback { prune: true, .. } => Rule::JobReleases,
-            SourceAction::Step(_, SyncStep::Read(_)) => Rule::CommitEffects,
-            SourceAction::Step(_, SyncStep::Wait(_)) => Rule::WaitingSyncs,
-            SourceAction::Step(_, SyncStep::Revoke(_)) => Rule::SourceMakers,
-            SourceAction::Step(_, SyncStep::Record(record)) if record.files.is_some() => {
-                Rule::SourceOptions
-            }
-            SourceAction::Step(_, SyncStep::Write(_, writes))
-                if writes.iter().any(|write| {
-                    write.skips_migrations || matches!(write.action, WriteAction::Leave(_))
-                }) =>
-            {
-                Rule::JobReleases
-            }
-            SourceAction::Step(_, SyncStep::Write(_, writes))
-                if writes.iter().any(|write| has_job(&write.action, JobSpec::needs_format_5)) =>
-            {
-                Rule::ConnectionKeys
-            }
-            SourceAction::Step(_, SyncStep::Write(_, writes))
-                if writes.iter().any(|write| has_job(&write.action, JobSpec::needs_format_4)) =>
-            {
-                Rule::JobKeysOfFormat4
-            }
-            _ => Rule::Sources,
-        };
-        rule.format()
-    }
-
     fn base_work(&self, _: &State) -> u64 {
         cost::JOB + work::of(self)
     }

@@ -187,36 +187,6 @@ impl Change for TopicChange {
         "change_topics"
     }
 
-    fn format(&self) -> u32 {
-        let is_refusal = |op: &TopicOp| matches!(op, TopicOp::Refuse { .. });
-        let expects_subject =
-            |op: &TopicOp| matches!(op, TopicOp::Publish(one) if one.if_last_of_subject.is_some());
-        let rule = match self {
-            Self::Put { spec, .. } if spec.rejects_per_subject => Rule::SubjectRules,
-            Self::Subscribe { spec, .. } if spec.start == StartAt::LastPerSubject => {
-                Rule::SubjectRules
-            }
-            Self::Batch { groups, .. }
-                if groups.iter().flat_map(|(_, ops)| ops).any(expects_subject) =>
-            {
-                Rule::SubjectRules
-            }
-            Self::Put { spec, .. } if spec.needs_format_4() => Rule::JetStreamRules,
-            Self::Subscribe { spec, .. } if spec.is_jetstream || spec.ack_all => {
-                Rule::JetStreamRules
-            }
-            Self::Batch { groups, .. }
-                if groups.iter().flat_map(|(_, ops)| ops).any(is_refusal) =>
-            {
-                Rule::RefusedMessages
-            }
-            Self::Discard { .. } => Rule::DiscardedDeadLetters,
-            Self::SetLimit { .. } => Rule::TopicLimits,
-            _ => Rule::Topics,
-        };
-        rule.format()
-    }
-
     fn base_work(&self, _state: &State) -> u64 {
         cost::JOB
     }
@@ -478,7 +448,9 @@ impl ApplyContext<'_> {
                     StartAt::New => topic.last_seq,
                     StartAt::Sequence(seq) => seq.saturating_sub(1),
                 };
-                self.state.check_entries(&topic, topic.count_after(scanned))?;
+                if !self.state.has(Rule::RevisedTopics) {
+                    self.state.check_entries(&topic, topic.count_after(scanned))?;
+                }
                 let mut new = Subscription::new(name.clone(), spec.clone(), scanned, now);
                 if spec.start == StartAt::LastPerSubject {
                     new.latest_until = topic.last_seq;

@@ -219,22 +219,8 @@ impl State {
         (percent >= NEARLY_FULL_PERCENT).then_some((limit, percent))
     }
 
-    /// Below format 4, the owner pays for all entries of a new subscription at once.
-    pub(super) fn check_entries(&self, topic: &Topic, count: u64) -> Result<(), TopicError> {
-        let owner = &topic.id.project;
-        let limit = self.message_limit();
-        let free = |max: u64, used: u64| (max * ENTRIES_QUOTA_PERCENT / 100).saturating_sub(used);
-        let own = free(self.topic_quota(owner), self.topics.used_by(owner));
-        if !self.has(Rule::RevisedTopics)
-            && count * TOPIC_ENTRY_BYTES > own.min(free(limit.max, limit.used))
-        {
-            return Err(self.topic_quota_error(owner, topic));
-        }
-        Ok(())
-    }
-
     /// Names the limit that is nearer.
-    pub(super) fn topic_quota_error(&self, by: &ProjectName, topic: &Topic) -> TopicError {
+    pub(crate) fn topic_quota_error(&self, by: &ProjectName, topic: &Topic) -> TopicError {
         let (project, quota) = self.payer(by, topic);
         let (own, cluster) = self.free_topic_bytes(project, quota);
         let limit = self.message_limit();

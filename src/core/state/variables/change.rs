@@ -120,14 +120,6 @@ impl Change for VariableChange {
         "change_variable"
     }
 
-    fn format(&self) -> u32 {
-        if self.reservation.is_some() {
-            Rule::LayerReservations.format()
-        } else {
-            Rule::VariableLayers.format()
-        }
-    }
-
     fn base_work(&self, _: &State) -> u64 {
         work::of(self)
     }

@@ -77,23 +77,18 @@ impl State {
             .unwrap_or_default()
     }
 
-    /// The command that chooses a copy; none while the cluster's format lacks it. `node` may be a
-    /// placeholder.
-    pub fn use_command(&self, named: &VolumeId, node: &str) -> Option<String> {
-        self.has(Rule::ChosenCopies)
-            .then(|| use_command(&named.name, node, &self.volume_project(named)))
+    /// The command that chooses a copy. `node` may be a placeholder.
+    pub fn use_command(&self, named: &VolumeId, node: &str) -> String {
+        use_command(&named.name, node, &self.volume_project(named))
     }
 
     /// Why a move can't go to a node that has another copy of its volume.
     pub(super) fn other_copy_refusal(&self, id: &VolumeId, node: &NodeName) -> String {
         let name = &id.name;
-        let Some(command) = self.use_command(id, node.as_str()) else {
-            // `apply` returns this text, so that it has to stay as it was released.
-            return format!(
-                "{node} has another copy of volume {name}; choose another node, or delete its data: \
-                 orch volume rm {name} --node {node}"
-            );
-        };
+        if !self.has(Rule::ChosenCopies) {
+            return crate::replay::other_copy_refusal(name, node);
+        }
+        let command = self.use_command(id, node.as_str());
         let copy = CopyId { node: node.clone(), number: 0 };
         let is_used = self.volumes.get(id).is_some_and(|volume| volume.is_assigned(&copy))
             || self.holders(id, &copy).next().is_some();

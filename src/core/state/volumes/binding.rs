@@ -758,6 +758,6 @@ fn choice(
         volume: id.name.clone(),
         copies: copies.iter().take(COPIES_LISTED).map(describe).collect(),
         more: copies.len().saturating_sub(COPIES_LISTED),
-        command: state.use_command(id, "NODE"),
+        command: state.has(Rule::ChosenCopies).then(|| state.use_command(id, "NODE")),
     }
 }

@@ -94,23 +94,6 @@ impl Change for VolumeChange {
         }
     }
 
-    fn format(&self) -> u32 {
-        match self {
-            Self::Listed(listing) if listing.volumes.iter().any(|one| one.sent_to.is_some()) => {
-                Rule::CopyHandovers.format()
-            }
-            Self::NodesConfirmed => Rule::CopyHandovers.format(),
-            Self::Listed(listing) if listing.volumes.iter().any(|one| one.mark.is_some()) => {
-                Rule::CopyMarks.format()
-            }
-            Self::Chosen(_) => Rule::ChosenCopies.format(),
-            Self::Move(change) => change.rule().format(),
-            Self::AnonymousRemoved { .. } => Rule::DroppedVolumes.format(),
-            Self::Operation(_) => Rule::VolumeOperations.format(),
-            _ => Rule::VolumeRecords.format(),
-        }
-    }
-
     fn base_work(&self, state: &State) -> u64 {
         let rows = |id: &VolumeId| state.volumes.get(id).map_or(0, |one| one.copies.len()) as u64;
         let work = |id: &VolumeId| cost::ALLOCATION + rows(id) * cost::LOOKUP;
@@ -512,12 +495,7 @@ impl ApplyContext<'_> {
         let twins = self.state.volumes.twins(id, copy, &known.identity);
         let twins: Vec<_> = twins.map(|(twin, _)| twin.clone()).collect();
         if !self.state.has(Rule::CopyHistory) {
-            // Earlier formats take every twin for the same directory.
-            let mut all = if known.is_gone() { Vec::new() } else { twins };
-            all.push(copy.clone());
-            all.sort();
-            all.iter().for_each(|one| self.remove_record(id, one, VolumeEvent::Removed));
-            return;
+            return self.remove_with_twins(id, copy, if known.is_gone() { &[] } else { &twins });
         }
         if self.state.lost_copies(id).contains(copy) {
             // Only the record is removed, so the data may return.
@@ -542,7 +520,7 @@ impl ApplyContext<'_> {
         }
     }
 
-    fn remove_record(&mut self, id: &VolumeId, copy: &CopyId, change: VolumeEvent) {
+    pub(crate) fn remove_record(&mut self, id: &VolumeId, copy: &CopyId, change: VolumeEvent) {
         let table = &self.state.volumes;
         let Some(known) = table.get(id).and_then(|volume| volume.copies.get(copy)) else { return };
         let has_twin = table.twins(id, copy, &known.identity).next().is_some();

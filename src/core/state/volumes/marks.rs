@@ -80,9 +80,6 @@ impl State {
 
     /// Compares the marks that a node has listed, oldest first, with the record of the copy.
     pub fn compare_marks(&self, id: &VolumeId, copy: &CopyId, marks: &[u64]) -> Option<ListedMark> {
-        if !self.has(Rule::CopyMarks) {
-            return None;
-        }
         if let Some(known) = self.volumes.get(id).and_then(|volume| volume.copies.get(copy))
             && let Some(mark) = self.expected_mark(&copy.node, known)
             // Newer marks of a task that still runs must not end the wait.

@@ -11,7 +11,8 @@ use super::table::{CopyId, RecordOrigin, Volume, VolumeRow};
 use crate::model::allocation::{AllocStatus, Allocation, Desired, StopReason};
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{JobId, NodeName};
-use crate::model::node::NodeState;
+use crate::model::node::{NodeSpec, NodeState};
+use crate::replay::AgentFeature;
 use crate::model::reason::Reason;
 use crate::model::volume::VolumeGrant;
 use crate::state::format::Rule;
@@ -49,10 +50,15 @@ impl Volume {
     }
 }
 
+/// Whether a node can be awaited for a listing of its volumes.
+pub(super) fn lists_volumes(node: &NodeSpec) -> bool {
+    node.lists_volumes() && !AgentFeature::ListsVolumes.is_missing_on(node)
+}
+
 impl State {
     /// Waits for the ready nodes to list the copies that they have made for these clusters.
     pub(super) fn await_listings(&mut self, clusters: impl Iterator<Item = u64>) {
-        let ready = self.nodes().filter(|one| one.state == NodeState::Ready && one.lists_volumes());
+        let ready = self.nodes().filter(|one| one.state == NodeState::Ready && lists_volumes(one));
         let ready: Vec<_> = ready.map(|node| node.name.clone()).collect();
         let table = &mut self.volumes;
         table.awaited.extend(ready);
@@ -67,7 +73,7 @@ impl State {
             return BTreeSet::new();
         }
         let absent =
-            self.nodes().filter(|one| one.state != NodeState::Ready && one.lists_volumes());
+            self.nodes().filter(|one| one.state != NodeState::Ready && lists_volumes(one));
         absent.map(|node| node.name.clone()).collect()
     }
 
@@ -110,7 +116,7 @@ impl ApplyContext<'_> {
     /// Makes the first records, from the homes of replicas and from allocations.
     pub(crate) fn begin_volumes(&mut self) {
         self.work.add_each(self.state.jobs.len() + self.state.nodes.len(), cost::LOOKUP);
-        let nodes = self.state.nodes().filter(|node| node.lists_volumes());
+        let nodes = self.state.nodes().filter(|node| lists_volumes(node));
         self.state.volumes.awaited = nodes.map(|node| node.name.clone()).collect();
         for (alloc, spec) in self.state.allocs_with_volumes() {
             if alloc.ended() && alloc.began_at.is_none() {

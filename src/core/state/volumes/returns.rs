@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use super::recovery::lists_volumes;
 use super::binding::{Replica, VolumeWait};
 use super::change::FoundVolume;
 use super::history::{CopyEnd, CopyOriginKind, FormerCopy};
@@ -96,7 +97,7 @@ impl State {
         let former = former
             .flat_map(move |former| std::iter::once(&former.copy.node).chain(&self.volumes.joined));
         former.chain(known).filter(move |name| {
-            self.node(name).is_some_and(|it| it.state == NodeState::Ready && it.lists_volumes())
+            self.node(name).is_some_and(|it| it.state == NodeState::Ready && lists_volumes(it))
         })
     }
 
@@ -123,7 +124,8 @@ impl State {
     }
 
     fn command_to_use(&self, id: &VolumeId, copy: &CopyId) -> Option<String> {
-        self.use_command(&id.copy(copy.number), copy.node.as_str())
+        self.has(Rule::ChosenCopies)
+            .then(|| self.use_command(&id.copy(copy.number), copy.node.as_str()))
     }
 
     /// The warning for a project about a copy that has returned, and awaits a choice.

@@ -94,48 +94,6 @@ impl State {
         strictest
     }
 
-    /// Why a volume can't move in a format that records no holders: on the new node, whichever of two
-    /// services starts first would get it.
-    pub fn rival_writer_refusal(
-        &self,
-        order: &MoveOrder,
-        members: &MoveMembers,
-        named: &VolumeId,
-        may_have_database: bool,
-    ) -> Option<String> {
-        if self.has(Rule::SingleWriters) {
-            return None;
-        }
-        let (id, _) = CopyId::parse(named, &order.from);
-        let moved = members.jobs();
-        let volume = self.volumes.get(&id)?;
-        // A service that has no copy yet may be waiting for the end of this move.
-        let services = self.jobs().filter(|(name, job)| {
-            self.active_service(name, 0).is_some()
-                && self.volume_uses(job.spec()).iter().any(|it| it.id == id && it.writes)
-                && (moved.contains(name) || !volume.users.contains_key(*name))
-        });
-        let services = Vec::from_iter(services);
-        for (position, (first, job)) in services.iter().enumerate() {
-            for (second, other) in &services[..position] {
-                let policy = self.policy_between(job.spec(), other.spec(), &id);
-                if policy.is_some_and(|it| may_have_database || it == WriterPolicy::Exclusive) {
-                    return Some(format!(
-                        "{} and {} both write to volume {}, which may allow only one writer, and \
-                         the wrong one could get it on {}; stop one of them first, or upgrade all \
-                         servers to format {}, see: orch help upgrade",
-                        job_in_words(second, &order.project),
-                        job_in_words(first, &order.project),
-                        named.name,
-                        order.to,
-                        Rule::SingleWriters.format()
-                    ));
-                }
-            }
-        }
-        None
-    }
-
     fn turn_of(&self, job: &JobId, slot: u32, id: &VolumeId) -> Option<&WriterTurn> {
         let user = self.volumes.get(id)?.users.get(job)?;
         if user.replicas.contains_key(&slot) { user.turns.get(&slot) } else { None }

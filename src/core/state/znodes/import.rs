@@ -331,16 +331,6 @@ impl ZkImportStatus {
 }
 
 impl ZkImportStep {
-    /// Whether it changes the copy in a way that release 0.1.0 does not know.
-    pub(crate) fn corrects(&self) -> bool {
-        matches!(self, Self::Compared { pzxids, .. } if !pzxids.is_empty())
-    }
-
-    /// Whether release 0.2.0 does not know it.
-    pub(crate) fn needs_format_3(&self) -> bool {
-        matches!(self, Self::SourceSettings { .. } | Self::CutOver { grace: Some(_), .. })
-    }
-
     /// The generation of the copy that the step is for, if it needs a specific one.
     pub fn generation(&self) -> Option<u64> {
         match self {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::limits::OUTDATED_COPY_KEPT_MS;
-use crate::model::capability::Capability;
+use crate::replay::AgentFeature;
 use crate::model::name::{AllocId, JobId, NodeName};
 use crate::model::node::NodeState;
 use crate::model::time::{Millis, Timestamp};
@@ -138,7 +138,7 @@ impl State {
             OutdatedTarget::OldFormat
         } else if order.overwrite {
             OutdatedTarget::GivenUp
-        } else if self.node(&order.to).is_some_and(|node| node.can(Capability::StagesCopies)) {
+        } else if self.node(&order.to).is_some_and(|node| !AgentFeature::StagesCopies.is_missing_on(node)) {
             OutdatedTarget::Kept
         } else {
             OutdatedTarget::OldAgent

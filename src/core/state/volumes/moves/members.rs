@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::ties::{MoveMember, MoveTies, TieCause};
 use crate::limits::{MOVE_REPLICAS_MAX, MOVE_VOLUMES_MAX, PROJECT_MOVES_MAX};
 use crate::model::allocation::Allocation;
-use crate::model::capability::Capability;
+use crate::replay::AgentFeature;
 use crate::model::job::{JobKind, JobSpec, MountOptions};
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::node::NodeState;
@@ -58,7 +58,7 @@ impl State {
             let why = match self.node(name) {
                 None => "does not exist; see: orch node ls",
                 Some(node) if node.is_simulated() => "is simulated; see: orch node ls",
-                Some(node) if !node.can(Capability::ChecksVolumes) => {
+                Some(node) if AgentFeature::MovesVolumes.is_missing_on(node) => {
                     "can't move volumes; upgrade its agent"
                 }
                 // A move that has begun waits for the node, and `require_stopped` guards its
