@@ -3,14 +3,14 @@
 //! another's snapshots; then the cluster writes the newer format. A server that finds data that it
 //! can't read stops itself, which is no disk fault and so fails the seed.
 //!
-//! Half of those seeds go from this release to an invented next one. The others begin at a released
-//! format, and are raised to this release's during the storm, while jobs run.
+//! Half of those seeds go from this release to an invented next one. The others begin at the format of
+//! the release before, and are raised to this release's during the storm, while jobs run.
 
 use std::time::Duration;
 
 use orch::model::allocation::AllocStatus;
 use orch::state::State;
-use orch::state::format::FORMAT;
+use orch::state::format::{FORMAT, FORMAT_MIN};
 
 use super::agents::{HOSTS, host_name};
 use super::cluster::Cluster;
@@ -23,15 +23,11 @@ const FORMAT_RAISE_TIMEOUT: Duration = Duration::from_secs(30);
 const RESTART_INTERVAL: Duration = Duration::from_secs(2);
 
 /// What must have happened at least once in the fixed seeds, and in any larger number of others.
-pub const EXPECTED: [&str; 2] =
-    ["raised from format 3 under faults", "raised from format 4 under faults"];
+pub const EXPECTED: [&str; 1] = ["raised from the previous format under faults"];
 
 /// The format of the release with which this seed's servers begin.
 pub fn first_format() -> u32 {
-    if !has_workload("upgrade", 2) || !has_workload("released format", 2) {
-        return FORMAT;
-    }
-    if has_workload("format 3", 2) { 3 } else { 4 }
+    if has_workload("upgrade", 2) && has_workload("released format", 2) { FORMAT_MIN } else { FORMAT }
 }
 
 /// The format of the release to which they are upgraded.
@@ -136,7 +132,7 @@ impl Upgrade {
         let mut counts =
             vec![("clusters upgraded", 1), ("servers upgraded in the calm", old.len() as u64)];
         if self.0 == UpgradePhase::Raised {
-            counts.push((EXPECTED[usize::from(first_format() == 4)], 1));
+            counts.push((EXPECTED[0], 1));
         }
         counts
     }

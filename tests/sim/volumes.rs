@@ -12,7 +12,6 @@ use orch::model::name::{AllocId, JobId};
 use orch::model::volume::{VolumeId, VolumeIdentity};
 use orch::rpc::v1::StagedCopy;
 use orch::state::State;
-use orch::state::format::Rule;
 use orch::state::volumes::{CopyStatus, OperationRecord, OperationVolumeStatus};
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
@@ -51,10 +50,6 @@ struct KnownData {
     /// The origin of the last copy that the cluster has had a record of.
     identity: Option<VolumeIdentity>,
     is_missing: bool,
-    /// The format is one of those that have records of volumes, and moves.
-    has_records: bool,
-    /// The format is one of those that have `writers: exclusive`.
-    has_exclusive: bool,
     /// A reset was requested since.
     is_given_up: bool,
     /// The name, node and identity of the recorded copy.
@@ -96,8 +91,6 @@ pub fn observe(state: &State) {
     KNOWN.with_borrow_mut(|known| {
         known.writers.observe(state, &jobs);
         known.copies.observe(state, &id);
-        known.has_records = state.has(Rule::VolumeRecords);
-        known.has_exclusive = state.has(Rule::SingleWriters);
         known.is_missing = copies().any(|copy| copy.is_gone());
         let current = volume.and_then(|volume| volume.kept_copies().next());
         known.current = current.map(|(at, copy)| {
@@ -361,9 +354,6 @@ pub fn job(name: &str) -> Value {
     if moves_often() {
         (job["priority"], job["shutdown_delay"]) = (json!(90), json!("0s"));
     }
-    if !KNOWN.with_borrow(|known| known.has_records) {
-        job["volumes"] = json!([{ "source": VOLUME, "target": "/data" }]);
-    }
     job
 }
 
@@ -404,10 +394,9 @@ async fn operate(api: Client, servers: usize) {
     loop {
         let name = JOBS[below(2) as usize];
         let losses = KNOWN.with_borrow(|known| known.writers.losses);
-        // Without records, each job that is kept would return to a copy of its own.
-        let may_keep = stops_often() && KNOWN.with_borrow(|known| known.has_records);
+        let may_keep = stops_often();
         let is_exclusive =
-            stops_often() && KNOWN.with_borrow(|known| known.has_exclusive) && random.below(2) == 0;
+            stops_often() && random.below(2) == 0;
         let file = if is_exclusive { exclusive_job(name) } else { job(name) };
         send("POST", "/v1/jobs".into(), file).await;
         wait(between(2000, 5000), losses).await;

@@ -2,10 +2,12 @@
 //! and compare the checksum of its state with the leader's.
 //!
 //! To limit disk writes, a large state gets a new snapshot only after as many bytes have entered
-//! the log.
+//! the log. A raise of the format gets one at once, so that no entry of an earlier format is replayed
+//! again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::ServerState;
@@ -21,7 +23,6 @@ use super::types::Member;
 use crate::env::remedy::{SERVER_MEMBERSHIP, move_aside};
 use crate::env::retry::Backoff;
 use crate::model::server::Server;
-use crate::state::Command;
 
 const COMPACTION_INTERVAL: Duration = Duration::from_millis(200);
 /// The log is idle if it grows by at most this number of bytes ...
@@ -92,7 +93,8 @@ pub(super) async fn follow_raft(core: Arc<Core>, leadership: watch::Sender<Leade
             let leads = metrics.state == ServerState::Leader;
             let applied_term = metrics.last_applied.map(|id| id.leader_id.term);
             // The first entry of a new term is blank: once it is applied, all earlier ones are.
-            let ready = leads && applied_term == Some(metrics.current_term);
+            let ready =
+                leads && applied_term == Some(metrics.current_term) && core.check_raised().is_ok();
             let gauge = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
             core.metrics.raft_term.set(gauge(metrics.current_term));
             let failed = metrics.running_state.as_ref().err().map(ToString::to_string);
@@ -217,8 +219,10 @@ pub(super) async fn compact(core: Arc<Core>) {
         });
         let Some(applied) = applied else { continue };
         let size = core.log.size();
+        let raised_at = Some(core.raised_at.load(Ordering::Relaxed)).filter(|index| *index > 0);
         if let Some(snapshot) = snapshot {
             let mut upto = core.log.purge_point(snapshot, tuning.keep_entries, tuning.keep_bytes);
+            upto = upto.max(raised_at.filter(|index| *index <= snapshot));
             // While a large snapshot is being sent, as much may be added to the log.
             let sent = core.snapshots.bytes_written().saturating_mul(2);
             let max_bytes =
@@ -245,6 +249,7 @@ pub(super) async fn compact(core: Arc<Core>) {
             busy_until = Instant::now() + RECONNECT_TIME * core.view().state.alloc_count() as u32;
         }
         let due = applied.saturating_sub(base) >= tuning.snapshot_entries
+            || raised_at > snapshot
             || since >= enough.max(tuning.snapshot_bytes.saturating_mul(BURST_SHARES))
             || (since >= enough && !is_burst)
             || (calm.is_idle(since)
@@ -294,9 +299,6 @@ pub(super) async fn maintain_membership(core: Arc<Core>) {
         let Some(leader) = leadership.leader else { continue };
         let known = membership.get_node(&core.me.id);
         if leader.id == core.me.id {
-            if cluster_id == 0 && leadership.ready {
-                let _ = core.create_cluster_id().await;
-            }
             if leadership.ready {
                 core.finish_change(&mut unfinished).await;
                 core.remove_retired().await;
@@ -348,19 +350,6 @@ impl Core {
             expect: self.expect(),
             term: self.log.term(),
         }
-    }
-
-    /// Creates the ID of a new cluster.
-    pub(super) async fn create_cluster_id(&self) -> Result<(), CallError> {
-        self.write_one(Command::FoundCluster { cluster_id: self.env.clock.random() }).await?;
-        let format = self.founders().map_or(self.tuning().format, |founders| founders.format);
-        if self.view().state.format() < format {
-            // No other server has joined yet.
-            self.write_one(Command::RaiseFormat { format }).await?;
-        }
-        let cluster_id = self.view().state.cluster_id();
-        self.change_identity(|identity| identity.cluster_id = cluster_id).await;
-        Ok(())
     }
 }
 

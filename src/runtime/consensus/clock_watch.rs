@@ -18,7 +18,6 @@ use crate::limits::{CLOCK_DIFFERENCE_MS, EXPIRY_HOLD_MS, TIME_GAP_MS};
 use crate::model::server::Server;
 use crate::model::time::{Millis, ahead_or_behind};
 use crate::state::Command;
-use crate::state::format::Rule;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const WARNING_INTERVAL: Duration = Duration::from_secs(3600);
@@ -60,13 +59,6 @@ async fn warn_of_own_clock(core: &Core) {
 
 /// On the leader: marks the time, and ends the hold of gaps.
 async fn follow_gaps(core: &Core) {
-    let mut views = core.views.clone();
-    let has_rule = async { views.wait_for(|view| view.state.has(Rule::TimeGaps)).await.is_ok() };
-    tokio::select! {
-        biased;
-        () = core.stopping.cancelled() => return,
-        _ = has_rule => {}
-    }
     let mut leadership = core.leadership.clone();
     let mut ticks = Ticker::every(CHECK_INTERVAL);
     let mut logged = None;

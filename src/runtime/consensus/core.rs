@@ -19,6 +19,7 @@ use super::controller::ControllerErrors;
 use super::declared::Declaration;
 use super::discovery::Discovery;
 use super::followers::FollowerTracker;
+use super::formats::ClusterFormatError;
 use super::handle::{Leadership, ReadError, View};
 use super::health::MemberHealth;
 use super::history::{LogHistory, OtherHistory};
@@ -108,6 +109,10 @@ pub(super) struct Core {
     pub(super) declaration: OnceLock<Declaration>,
     pub(super) discovery: Discovery,
     pub(super) old_servers: OldServers,
+    /// The refusal of a running member whose release is too old for this one.
+    pub(super) old_member: Mutex<Option<ClusterFormatError>>,
+    /// The index of the last applied entry that has raised the format of an existing cluster; 0: none.
+    pub(super) raised_at: Arc<AtomicU64>,
     /// The leader's last reason for not making this server a voter.
     pub(super) join_refusal: watch::Sender<Option<String>>,
 }

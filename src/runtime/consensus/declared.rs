@@ -212,11 +212,7 @@ impl Consensus {
         let core = self.core();
         let membership = core.membership();
         let state = core.view().state;
-        let is_founded = core.founders().is_none_or(|founders| {
-            state.cluster_id() != 0
-                && state.format() >= founders.format
-                && state.access().signer().is_some()
-        });
+        let is_founded = core.founders().is_none() || state.access().signer().is_some();
         let sets = membership.membership().get_joint_config();
         is_founded && !sets.is_empty() && sets.iter().all(|set| set.contains(&core.me.id))
     }

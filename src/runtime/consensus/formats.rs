@@ -1,28 +1,35 @@
 //! The format that the cluster's servers write: never one that a member can't read.
 //!
-//! See `state::format`. The proposing server checks a request against the state's format, the
-//! leader checks again, and raises the format once every member has reported that it supports a
-//! newer one.
+//! See `state::format`. A state below `FORMAT_MIN` serves nothing: its leader founds the cluster or
+//! raises the format at once, unless a member runs a release that is too old for that. From there on,
+//! the proposing server checks a request against the state's format, the leader checks again, and
+//! raises the format once every member has reported that it supports a newer one.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+
+use tokio::time::Instant;
 
 use super::background::Ticker;
 use super::core::Core;
 use super::handle::View;
-use super::peers::{PeerCall, PeerReply};
+use super::membership::is_majority;
+use super::peers::{CallError, PeerCall, PeerReply, PeerStatus};
 use crate::fault;
-use crate::limits::REQUEST_BYTES_MAX;
-use crate::state::format::{FORMAT, Rule};
+use crate::model::name::ServerName;
+use crate::state::format::{FORMAT, FORMAT_MIN};
 use crate::state::{Command, Request};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a read waits for a format that the leader is about to raise.
 const RAISE_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a server runs beside one whose release is too old, which may be about to be stopped.
+const OLD_MEMBER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A format that not every server supports.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum ClusterFormatError {
     #[error(
         "not all servers support this request yet ({command} needs format {needed}, and the cluster \
@@ -36,6 +43,14 @@ pub(super) enum ClusterFormatError {
         env!("CARGO_PKG_VERSION")
     )]
     ReleaseTooOld { format: u32, known: u32 },
+    #[error(
+        "{name} runs {version}, which can't run beside {own}; stop all servers, then start them \
+         with {own}: orch help upgrade",
+        own = env!("CARGO_PKG_VERSION")
+    )]
+    MemberTooOld { name: ServerName, version: String },
+    #[error("the servers are still setting up the cluster, which needs a majority of them")]
+    NotRaised,
 }
 
 /// Checks that a cluster whose servers all support `format` can apply the request.
@@ -43,19 +58,11 @@ pub(super) fn check_writable(request: &Request, format: u32) -> Result<(), Clust
     let command = &request.command;
     let needed =
         if fault::names("NEW_COMMAND", command.as_str()) { FORMAT + 1 } else { command.format() };
-    if needed <= format {
+    // Below the minimum, a request waits for the raise.
+    if needed <= format.max(FORMAT_MIN) {
         return Ok(());
     }
     Err(ClusterFormatError::RequestTooNew { command: command.as_str(), needed, format })
-}
-
-/// Why a request of this size can't be sent in parts: not all servers support them.
-pub(super) fn parts_unsupported(bytes: usize) -> String {
-    format!(
-        "not all servers support requests of this size yet ({bytes} bytes; the maximum is \
-         {REQUEST_BYTES_MAX} until then); upgrade every server to this release (see `orch server \
-         ls -o wide`), then try again"
-    )
 }
 
 /// Checks that a server that supports formats up to `known` can run in a cluster of that format.
@@ -66,15 +73,11 @@ pub(super) fn check_supported(format: u32, known: u32) -> Result<(), ClusterForm
     Err(ClusterFormatError::ReleaseTooOld { format, known })
 }
 
-/// A later view if the leader is about to raise the format: that of a new cluster, or of a single
-/// server after its upgrade. Requests would otherwise be refused for servers that don't exist.
+/// A later view if a single server is about to raise the format after its upgrade. Requests would
+/// otherwise be refused for servers that don't exist.
 pub(super) async fn with_pending_raise(core: &Core, view: View) -> View {
     let now = view.state.format();
-    if now >= core.tuning().format {
-        return view;
-    }
-    let is_being_founded = core.founders().is_some_and(|founders| now < founders.format);
-    if !is_being_founded && core.members().len() > 1 {
+    if now >= core.tuning().format || core.members().len() > 1 {
         return view;
     }
     let mut views = core.views.clone();
@@ -83,35 +86,99 @@ pub(super) async fn with_pending_raise(core: &Core, view: View) -> View {
     core.view()
 }
 
-/// On the leader: raises the cluster's format to the newest that all members support.
+/// Brings the cluster to the newest format that its members support.
 pub(super) async fn raise(core: Arc<Core>) {
+    core.stopping.run_until_cancelled(reach_minimum(&core)).await;
     let mut ticks = Ticker::every(CHECK_INTERVAL);
     let mut are_roles_done = false;
     while ticks.tick(&core).await {
+        if !core.leadership.borrow().ready {
+            continue;
+        }
+        // Before the next raise, which migrates the roles that have all permissions by then.
+        are_roles_done = are_roles_done || extend_roles(&core).await;
         let now = core.view().state.format();
-        if !are_roles_done && Rule::RoleExtension.applies_at(now) && core.leadership.borrow().ready
+        if !are_roles_done || now >= core.tuning().format {
+            continue;
+        }
+        // A server that joins meanwhile without supporting it can't read the log, and stops.
+        let statuses = core.member_statuses().await;
+        let formats = statuses.iter().map(|status| status.as_ref().map(|status| status.format));
+        if let Some(Some(format)) = formats.min()
+            && format > now
+            && core.write_one(Command::RaiseFormat { format }).await.is_ok()
         {
-            are_roles_done = extend_roles(&core).await;
-        }
-        if now >= core.tuning().format || !core.leadership.borrow().ready {
-            continue;
-        }
-        if core.founders().is_some() && core.view().state.cluster_id() == 0 {
-            // Nothing may be admitted before the cluster has its ID.
-            continue;
-        }
-        // A founder that has lost its data never answers, and its replacement needs this format.
-        let founded_with = core.founders().map(|founders| founders.format);
-        let Some(format) = common_format(&core).await.or(founded_with) else { continue };
-        if format > now && core.write_one(Command::RaiseFormat { format }).await.is_ok() {
             tracing::info!(
                 from = now,
                 to = format,
                 "raised the cluster's format: all servers support it"
             );
-            are_roles_done = Rule::RoleExtension.applies_at(format) && extend_roles(&core).await;
         }
     }
+}
+
+/// Returns when the state has `FORMAT_MIN`, or this server has to stop.
+async fn reach_minimum(core: &Core) {
+    let mut leadership = core.leadership.clone();
+    let mut views = core.views.clone();
+    let mut refused_since = None;
+    while core.check_raised().is_err() {
+        leadership.mark_unchanged();
+        let statuses = Vec::from_iter(core.member_statuses().await.into_iter().flatten());
+        let old = statuses.iter().find(|status| status.format < FORMAT_MIN).map(|status| {
+            let name = status.server.name.clone();
+            ClusterFormatError::MemberTooOld { name, version: status.version.clone() }
+        });
+        core.old_member.lock().clone_from(&old);
+        if let Some(why) = old {
+            if refused_since.is_none() {
+                tracing::warn!("{why}");
+            }
+            if refused_since.get_or_insert_with(Instant::now).elapsed() >= OLD_MEMBER_TIMEOUT {
+                return core.fail(why.to_string());
+            }
+        } else {
+            refused_since = None;
+            // An old member would accept the entry, and stop when it applies it.
+            let answered = BTreeSet::from_iter(statuses.iter().map(|status| status.server.id));
+            if core.is_leader()
+                && is_majority(core.membership().membership().get_joint_config(), &answered)
+                && let Err(error) = write_minimum(core).await
+            {
+                tracing::debug!(%error, "the format was not raised");
+            }
+        }
+        let changed = async {
+            tokio::select! {
+                biased;
+                Ok(_) = views.wait_for(|view| view.state.format() >= FORMAT_MIN) => {}
+                Ok(()) = leadership.changed() => {}
+                else => std::future::pending().await,
+            }
+        };
+        let _ = tokio::time::timeout(CHECK_INTERVAL, changed).await;
+    }
+    *core.old_member.lock() = None;
+}
+
+/// On the leader: founds a new cluster, or raises the format of one that an earlier release has written.
+async fn write_minimum(core: &Core) -> Result<(), CallError> {
+    // Only the whole log shows which of the two it is.
+    let applied = core.wait_applied(core.read_index().await?).await;
+    let state = applied.map_err(|error| CallError::NotDone(error.to_string()))?.state;
+    if state.format() >= FORMAT_MIN {
+        return Ok(());
+    }
+    if state.cluster_id() == 0 {
+        // No other server has joined yet. One entry, since nothing may be admitted without an ID.
+        let format = core.founders().map_or(core.tuning().format, |founders| founders.format);
+        let found = Command::FoundCluster { cluster_id: core.env.clock.random() };
+        let raise = Command::RaiseFormat { format: format.max(FORMAT_MIN) };
+        return core.write_at_any_format([found, raise]).await;
+    }
+    core.write_at_any_format([Command::RaiseFormat { format: FORMAT_MIN }]).await?;
+    tracing::info!(from = state.format(), to = FORMAT_MIN, "raised the cluster's format");
+    Ok(())
 }
 
 /// Not a part of raising the format, since the state does not say when format 3 began.
@@ -120,16 +187,27 @@ async fn extend_roles(core: &Core) -> bool {
     core.write_one(change.into()).await.is_ok()
 }
 
-/// The newest common format; none if a member does not answer. A server that joins meanwhile
-/// without supporting it can't read the log, and stops.
-async fn common_format(core: &Core) -> Option<u32> {
-    let others = core.members().into_iter().filter(|server| server.id != core.me.id);
-    let asked = others.map(|server| async move {
-        match core.call_peer(&server, PeerCall::Status, true, STATUS_TIMEOUT).await {
-            Ok(PeerReply::Status(status)) => Some(status.format),
-            _ => None,
+impl Core {
+    /// Fails while this server's state is below `FORMAT_MIN`. A retry is safe.
+    pub(super) fn check_raised(&self) -> Result<(), CallError> {
+        if self.views.borrow().state.format() >= FORMAT_MIN {
+            return Ok(());
         }
-    });
-    let theirs: Option<Vec<u32>> = futures::future::join_all(asked).await.into_iter().collect();
-    theirs?.into_iter().chain([core.tuning().format]).min()
+        let why = self.old_member.lock().clone().unwrap_or(ClusterFormatError::NotRaised);
+        Err(CallError::NotDone(why.to_string()))
+    }
+
+    /// The status of each member; none of one that does not answer.
+    async fn member_statuses(&self) -> Vec<Option<PeerStatus>> {
+        let asked = self.members().into_iter().map(|server| async move {
+            if server.id == self.me.id {
+                return Some(self.status());
+            }
+            match self.call_peer(&server, PeerCall::Status, true, STATUS_TIMEOUT).await {
+                Ok(PeerReply::Status(status)) => Some(*status),
+                _ => None,
+            }
+        });
+        futures::future::join_all(asked).await
+    }
 }

@@ -77,27 +77,14 @@ impl GrpcPeers {
     /// Sends a frequent request over an open stream.
     async fn call_on_stream(
         &self,
-        mut client: ClusterClient<Channel>,
+        client: ClusterClient<Channel>,
         addr: &str,
         options: CallOptions,
         of: Of,
     ) -> Result<To, CallError> {
         let place = (addr, options.id, self.cluster());
-        let question = Question { of: Some(of.clone()), from: self.me };
-        let answer = match self.streams.call(client.clone(), place, question).await {
-            // An older server, which needs separate calls.
-            Err(status) if status.code() == Code::Unimplemented => match of {
-                Of::Propose(message) => {
-                    let answer = client.propose(self.request(options, message)).await;
-                    answer.map(|answer| To::Propose(answer.into_inner()))
-                }
-                Of::ReadIndex(message) => {
-                    let answer = client.read_index(self.request(options, message)).await;
-                    answer.map(|answer| To::ReadIndex(answer.into_inner()))
-                }
-            },
-            answer => answer,
-        };
+        let question = Question { of: Some(of), from: self.me };
+        let answer = self.streams.call(client, place, question).await;
         answer.map_err(|status| error_of(addr, &status))
     }
 
@@ -294,7 +281,7 @@ impl TryFrom<StatusReply> for PeerStatus {
             applied_index: reply.applied_index,
             checksum: reply.checksum,
             checksum_index: reply.checksum_index,
-            version: crate::state::format::release(reply.version, reply.format),
+            version: release(reply.version, reply.format),
             format: reply.format,
             clock_offset: reply.clock_offset_ms,
             expect: reply.expect,
@@ -321,4 +308,9 @@ impl TryFrom<StatusReply> for PeerStatus {
             },
         })
     }
+}
+
+/// The release of a server, for its refusal: 0.2.0, which has format 2, may report the version 0.1.0.
+fn release(version: String, format: u32) -> String {
+    if version == "0.1.0" && format == 2 { "0.2.0".to_owned() } else { version }
 }

@@ -99,8 +99,8 @@ pub struct Leadership {
     pub term: u64,
     /// The leader; none if none is known, or a fault keeps this server from following it.
     pub leader: Option<Server>,
-    /// This server is the leader and has applied all entries of earlier terms, so that it can start
-    /// planning.
+    /// This server is the leader and has applied all entries of earlier terms, and its state has a
+    /// format in which this release serves, so that it can start planning.
     pub ready: bool,
 }
 
@@ -454,7 +454,7 @@ impl Consensus {
         self.core.other_leader().is_some_and(|leader| self.core.calls.may_hand_over(leader.id))
     }
 
-    /// Whether this server is alone and has not raised the format yet, as while it creates a cluster.
+    /// Whether this server is alone and has not raised the format yet, as after its upgrade.
     pub fn is_raising_format_alone(&self) -> bool {
         self.core.view().state.format() < self.core.tuning().format && self.members().len() == 1
     }

@@ -54,7 +54,10 @@ pub(super) async fn run(core: Arc<Core>) {
         };
         core.publish_health(MemberHealth {
             fault,
-            is_ineligible: disk.is_stalled() || reachability == Reachability::Replaceable,
+            is_ineligible: disk.is_stalled()
+                || reachability == Reachability::Replaceable
+                // The old servers can go on only under a leader of their own release.
+                || core.old_member.lock().is_some(),
             is_detached: fault.is_some() && !core.is_acknowledged_leader(),
         });
     }

@@ -19,10 +19,9 @@ use tokio::sync::oneshot;
 use super::background::Ticker;
 use super::core::Core;
 use super::handle::{CommittedReply, Consensus, ProposeError};
-use super::{backlog, formats};
+use super::backlog;
 use crate::limits::{REQUEST_PART_BYTES, REQUEST_PARTS_IN_FLIGHT, REQUEST_PARTS_TIMEOUT_MS};
 use crate::model::time::Millis;
-use crate::state::format::Rule;
 use crate::state::{Command, Rejected, RejectedCode, Reply, Request, codec};
 
 /// How often a part without an answer is sent again; more than once does no harm.
@@ -105,12 +104,6 @@ impl Consensus {
     ) -> Result<CommittedReply, ProposeError> {
         let core = self.core();
         let length = request.len();
-        if !core.view().state.has(Rule::RequestsInParts) {
-            return Err(ProposeError::Rejected(Rejected::new(
-                RejectedCode::Conflict,
-                formats::parts_unsupported(length),
-            )));
-        }
         // One at a time, so that their memory is bounded on all servers.
         let turn = core.large_permit.acquire().await;
         let _turn = turn.map_err(|_| ProposeError::Stopping("shutdown requested".to_owned()))?;

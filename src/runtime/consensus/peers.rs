@@ -51,7 +51,7 @@ pub struct JoinCall {
     pub replace: bool,
     /// Its `--expect`; 0: none.
     pub expect: u32,
-    /// Its term; 0 from an empty server, or an older release.
+    /// Its term; 0 from an empty server.
     pub term: u64,
 }
 
@@ -117,9 +117,9 @@ pub struct PeerStatus {
     /// The addresses of its `--join` that belong to another cluster.
     pub foreign_addresses: Vec<String>,
     pub fault: Option<MemberFault>,
-    /// The result of [`PeerCall::CallBack`]; none from an older release.
+    /// The result of [`PeerCall::CallBack`]; none if it does not know the caller.
     pub call_back: Option<CallBackResult>,
-    /// The result of [`PeerCall::CheckDisk`]; none from an older release.
+    /// The result of [`PeerCall::CheckDisk`]; none in the reply to another call.
     pub has_written: Option<bool>,
     /// The number of the cluster's last recovery; 0: none.
     pub recovery: u64,

@@ -22,7 +22,8 @@ use super::handle::{CommittedReply, ProposeError};
 use super::peers::{CallError, PeerCall, PeerReply};
 use super::types::Batch;
 use crate::model::server::Server;
-use crate::state::codec::{BatchWriter, restamp};
+use crate::state::Command;
+use crate::state::codec::{self, BatchWriter, restamp};
 use crate::state::{Rejected, Reply};
 
 /// Delay before a request is retried while there is no leader.
@@ -208,6 +209,7 @@ impl Core {
 
     /// Forwards encoded requests to the leader, which writes them as one entry.
     async fn forward(&self, leader: &Server, requests: Vec<Bytes>, deadline: Instant) -> Attempt {
+        self.check_raised()?;
         let timeout = deadline.saturating_duration_since(Instant::now());
         match self.call_while_leader(leader, PeerCall::Propose(requests), timeout).await? {
             PeerReply::Proposed { index, replies } => Ok((index, replies)),
@@ -227,6 +229,25 @@ impl Core {
         entry: Bytes,
         deadline: Instant,
     ) -> Attempt {
+        self.check_raised()?;
+        self.append(term, entry, deadline).await
+    }
+
+    /// On the leader: writes the commands that begin the format in which all others are written.
+    pub(super) async fn write_at_any_format(
+        &self,
+        commands: impl IntoIterator<Item = Command>,
+    ) -> Result<(), CallError> {
+        let mut writer = BatchWriter::new(self.log_time());
+        for command in commands {
+            let request = codec::encode_request(&command.into());
+            writer.push(&request.map_err(|error| CallError::Refused(error.to_string()))?);
+        }
+        let deadline = Instant::now() + self.tuning().propose_deadline;
+        self.append(None, writer.finish().into(), deadline).await.map(drop)
+    }
+
+    async fn append(&self, term: Option<u64>, entry: Bytes, deadline: Instant) -> Attempt {
         let started = Instant::now();
         let entry = restamp(entry, self.log_time());
         let (responder, answer) = ProgressResponder::complete_only();

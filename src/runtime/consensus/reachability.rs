@@ -49,7 +49,7 @@ pub(super) enum Reachability {
 }
 
 /// The latest period in which a majority of the voters has called this server without interruption.
-/// The server itself counts, and so does a voter of a release that does not report its calls.
+/// The server itself counts, and so does a voter that does not know it yet.
 #[derive(Debug, Clone, Copy)]
 pub struct MajorityCalls {
     /// The first call of that period.
@@ -125,7 +125,7 @@ impl CallResults {
 /// What one round shows about one member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum RoundOutcome {
-    /// It has called this server, or reports nothing.
+    /// It has called this server, or does not know it yet.
     Called,
     Failed {
         has_fault: bool,

@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use super::core::{Core, PendingRead};
 use super::handle::{ReadError, View};
 use super::peers::{CallError, PeerCall, PeerReply};
+use crate::state::format::FORMAT_MIN;
 
 const RETRY_DELAY: Duration = Duration::from_millis(25);
 /// Timeout for the leader's answer.
@@ -70,7 +71,12 @@ pub(super) async fn read(core: &Core) -> Result<View, ReadError> {
                 if mark.is_some_and(|mark| !core.check_read(applied_before, mark)) {
                     return Err(ReadError::Stopping(core.stop_reason().unwrap_or_default()));
                 }
-                return Ok(view);
+                match core.check_raised() {
+                    // The raise may have come after that view.
+                    Ok(()) if view.state.format() < FORMAT_MIN => return Ok(core.view()),
+                    Ok(()) => return Ok(view),
+                    Err(error) => why = error.to_string(),
+                }
             }
             Err(CallError::Retired(message)) => return Err(ReadError::Stopping(message)),
             // A read changes nothing, so that a retry is always safe.

@@ -313,7 +313,7 @@ fn is_damage(error: &SnapshotError) -> bool {
 
 /// A state machine that nothing observes.
 fn state_machine(snapshots: SnapshotStore) -> io::Result<StateMachine> {
-    let empty = View { state: Arc::new(State::default()), applied_index: 0 };
+    let empty = View { state: Arc::new(State::before_log()), applied_index: 0 };
     Ok(StateMachine::new(StateMachineDeps {
         snapshots,
         offload: Offload::Inline,

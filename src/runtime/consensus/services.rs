@@ -171,7 +171,7 @@ impl Raft for RaftService {
     ) -> Result<Response<RaftBytes>, Status> {
         self.check(&request)?;
         let transfer: TransferLeaderRequest<TypeConfig> = unpack(request.get_ref())?;
-        // A leader of an older release does not ask for faults.
+        // The fault may have begun since the leader has asked.
         if *transfer.to_node_id() == self.0.me.id
             && let Some(why) = self.0.detached_reason()
         {
@@ -233,7 +233,7 @@ pub(super) fn status_of(error: CallError) -> Status {
         CallError::NotDone(_) => (Code::Unavailable, vec![NOT_DONE]),
         CallError::Refused(_) => (Code::FailedPrecondition, Vec::new()),
         CallError::Retired(_) => (Code::PermissionDenied, vec![RETIRED]),
-        // Releases up to 0.4.0 know only the first, and stop too.
+        // A recovered cluster may have had servers up to 0.4.0, which stop only for the first.
         CallError::Superseded(_) => (Code::PermissionDenied, vec![RETIRED, SUPERSEDED]),
         CallError::Unknown(_) => (Code::Unknown, Vec::new()),
     };

@@ -151,7 +151,7 @@ impl Consensus {
             }
             let log_warning = storage.disk.warning();
             let log = RaftLog::new(storage.disk, storage.loaded);
-            let empty = View { state: Arc::new(State::default()), applied_index: 0 };
+            let empty = View { state: Arc::new(State::before_log()), applied_index: 0 };
             let (publish_view, views) = watch::channel(empty.clone());
             let (publish_event_views, event_views) = watch::channel(empty);
             let (publish_leadership, leadership) = watch::channel(Leadership::default());
@@ -172,6 +172,7 @@ impl Consensus {
                 own_replies: own_replies.clone(),
                 metrics: metrics.clone(),
             });
+            let raised_at = state_machine.raised_at();
             let history = LogHistory::new(log.clone(), views.clone());
             let network = RaftTransport {
                 channels,
@@ -244,6 +245,8 @@ impl Consensus {
                 controller_errors: ControllerErrors::new(env.clock.clone(), metrics.clone()),
                 discovery: Discovery::new(env.clock.random()),
                 old_servers: OldServers::default(),
+                old_member: Mutex::default(),
+                raised_at,
                 clock_evidence: Mutex::default(),
                 join_refusal: watch::Sender::new(None),
                 env,
@@ -374,7 +377,9 @@ impl Core {
         let mut leadership = self.leadership.clone();
         let led = leadership.wait_for(|now| now.ready).await.map(|_| ());
         led.map_err(|error| stopped(&error))?;
-        self.create_cluster_id().await.map_err(|error| stopped(&error))
+        let cluster_id = self.view().state.cluster_id();
+        self.change_identity(|identity| identity.cluster_id = cluster_id).await;
+        Ok(())
     }
 
     async fn join(&self) -> Result<(), StartError> {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures::{Stream, StreamExt};
 use openraft::base::OptionalSend;
@@ -23,6 +24,7 @@ use super::{backlog, formats};
 use crate::env::Offload;
 use crate::fault::{self, Point};
 use crate::observe::metrics::Metrics;
+use crate::state::format::FORMAT_MIN;
 use crate::state::{Command, Stamp, State, codec};
 
 /// Maximum number of requests that are applied before a view is published and replies are sent.
@@ -60,6 +62,7 @@ pub struct StateMachine {
     metrics: Metrics,
     observer: ApplyObserver,
     own_replies: OwnReplies,
+    raised_at: Arc<AtomicU64>,
 }
 
 /// The dependencies of a state machine.
@@ -103,7 +106,7 @@ impl StateMachine {
             metrics,
         } = around;
         Self {
-            state: State::default(),
+            state: State::before_log(),
             last_applied: None,
             membership: StoredMembership::default(),
             snapshots,
@@ -116,7 +119,13 @@ impl StateMachine {
             metrics,
             observer,
             own_replies,
+            raised_at: Arc::default(),
         }
+    }
+
+    /// The index of the last applied entry that has raised the format of an existing cluster; 0: none.
+    pub(super) fn raised_at(&self) -> Arc<AtomicU64> {
+        self.raised_at.clone()
     }
 
     /// Continues from the state of a snapshot.
@@ -162,6 +171,10 @@ impl StateMachine {
                 formats::check_supported(format, self.format).map_err(|why| {
                     io::Error::new(io::ErrorKind::Unsupported, format!("entry {index}: {why}"))
                 })?;
+                // Below the minimum, the earlier release may still return to this directory.
+                if format >= FORMAT_MIN && self.state.cluster_id() != 0 {
+                    self.raised_at.store(index, Ordering::Relaxed);
+                }
             }
         }
         let words: Vec<_> = requests.iter().map(|request| request.command.as_str()).collect();
@@ -178,7 +191,7 @@ impl StateMachine {
         };
         let replies = if is_long {
             // Elsewhere, since it would delay the heartbeats of this thread's other tasks.
-            let mut state = std::mem::take(&mut self.state);
+            let mut state = std::mem::replace(&mut self.state, State::before_log());
             let applied = self.offload.run(move || {
                 let replies = apply(&mut state);
                 (state, replies)

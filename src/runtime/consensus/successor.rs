@@ -32,13 +32,6 @@ pub(super) enum SuccessorError {
     NoMajority,
 }
 
-/// A voter that can take over.
-struct Successor {
-    server: Server,
-    /// An older release does not check its disk.
-    is_disk_checked: bool,
-}
-
 impl Core {
     /// The voter `wanted`, by default the most up-to-date one, if it can take over.
     pub(super) async fn choose_successor(
@@ -80,15 +73,15 @@ impl Core {
         let matched = self.raft_metrics(|metrics| metrics.replication.clone().unwrap_or_default());
         let best = successors
             .into_iter()
-            .max_by_key(|one| (matched.get(&one.server.id).copied().flatten(), one.is_disk_checked))
+            .max_by_key(|server| matched.get(&server.id).copied().flatten())
             .ok_or(SuccessorError::NoVoter)?;
         if !is_majority(voter_sets, &electors) {
             return Err(SuccessorError::NoMajority);
         }
-        Ok(best.server)
+        Ok(best)
     }
 
-    async fn check_successor(&self, server: Server) -> Result<Successor, SuccessorError> {
+    async fn check_successor(&self, server: Server) -> Result<Server, SuccessorError> {
         let timeout = DISK_CHECK_TIMEOUT + ANSWER_MARGIN;
         let reply = self.call_peer(&server, PeerCall::CheckDisk, true, timeout).await;
         let Ok(PeerReply::Status(status)) = reply else {
@@ -99,7 +92,7 @@ impl Core {
             (None, Some(false)) => {
                 Err(SuccessorError::Failing(server.name, MemberFault::DiskStalled))
             }
-            (None, checked) => Ok(Successor { server, is_disk_checked: checked.is_some() }),
+            (None, _) => Ok(server),
         }
     }
 }

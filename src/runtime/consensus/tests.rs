@@ -39,7 +39,7 @@ impl StoreBuilder<TypeConfig, RaftLog, StateMachine, TempDir> for Builder {
         let dir = TempDir::new().unwrap();
         let opened = LogStore::open(&dir.path().join("raft"), 1, Metrics::new().unwrap()).unwrap();
         let directory = OsDirectory::open(&dir.path().join("snapshots")).unwrap();
-        let empty = View { state: Arc::new(State::default()), applied_index: 0 };
+        let empty = View { state: Arc::new(State::before_log()), applied_index: 0 };
         let machine = StateMachine::new(StateMachineDeps {
             snapshots: SnapshotStore::open(Arc::new(directory)).unwrap(),
             offload: Offload::Threads,

@@ -7,7 +7,7 @@ use orch::state::{Stamp, State};
 pub fn feed(data: &[u8]) {
     let Ok((at, requests)) = codec::decode_batch(data) else { return };
     let mut batch = BatchWriter::new(at);
-    let mut state = State::default();
+    let mut state = State::before_log();
     for (index, request) in (1..).zip(&requests) {
         batch.push(&codec::to_bytes(request).expect("a request encodes"));
         state.apply(Stamp { index, at }, request);

@@ -6,7 +6,7 @@ use orch::mesos::task::translate;
 use orch::model::framework::{Framework, FrameworkInfo};
 use orch::model::job::JobKind;
 use orch::model::name::{JobId, ProjectName};
-use orch::model::node::{Node, NodeSpec};
+use orch::model::node::Node;
 use orch::model::time::Timestamp;
 
 /// A call: each of its tasks is one run with fixed ports, or has an error that can be sent.
@@ -33,9 +33,7 @@ fn feed_json(data: &[u8]) {
         subscribed_at: Timestamp(1),
         disconnected: None,
     };
-    let mut node = Node::example("n1");
-    node.version = "0.3.0".into();
-    node.attributes.insert(NodeSpec::OPTIONS.into(), "true".into());
+    let node = Node::example("n1");
     for task in tasks {
         match translate(&task, &framework, &node).map_err(|error| error.to_string()) {
             Ok(spec) => {

@@ -13,7 +13,6 @@ pub fn check(jobs: &JobHistory, running: &[(String, AllocId, SimTask)]) {
     let Some(state) = jobs.state() else { return };
     let mut images = BTreeMap::new();
     for (node, id, task) in running {
-        // Before format 3, nothing is pinned.
         let alloc = state.alloc(*id).filter(|alloc| !alloc.grant.images.is_empty());
         let version = alloc.and_then(|alloc| state.job(&alloc.job)?.version(alloc.version));
         if let Some(version) = version {

@@ -8,12 +8,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use orch::limits::OUTDATED_COPY_KEPT_MS;
-use orch::model::capability::Capability;
 use orch::model::time::{Millis, Timestamp};
 use orch::model::volume::{VolumeId, VolumeIdentity};
 use orch::model::volume_move::{InactiveStatus, MovePhase};
 use orch::state::State;
-use orch::state::format::Rule;
 use orch::state::volumes::CopyId;
 
 use crate::copy_contents::DataVersion;
@@ -52,10 +50,7 @@ impl CopyHistory {
                 continue;
             };
             let (volume, at) = CopyId::parse(named, node);
-            // Otherwise a move back overwrites it. Capabilities are recorded after the format's raise.
-            let is_kept = state.has(Rule::StagedCopies)
-                && state.node(node).is_some_and(|node| node.can(Capability::StagesCopies));
-            let is_new = is_kept && self.recorded.contains(&at);
+            let is_new = self.recorded.contains(&at);
             // Its time changes when cluster time is set.
             let is_known =
                 self.fallbacks.get(&at).is_some_and(|known| known.identity == copy.identity);
