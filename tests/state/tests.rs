@@ -25,11 +25,12 @@ mod ownership;
 mod networks;
 mod parts;
 mod placement_rules;
+mod permissions;
 mod pools;
 mod projects;
 mod reasons;
 pub(crate) mod recovery;
-mod releases;
+mod refusals;
 mod restore_pause;
 mod scale;
 mod secrets;
@@ -60,7 +61,7 @@ use crate::model::job::{
     UpdatePolicy, UpdateStrategy,
 };
 use crate::model::name::{AllocId, JobId, ProjectName};
-use crate::model::node::{Node, NodeState};
+use crate::model::node::{Node, NodeSpec, NodeState};
 use crate::model::time::{Millis, Timestamp};
 
 fn spec(name: &str, kind: JobKind, command: &str) -> Arc<JobSpec> {
@@ -81,6 +82,32 @@ fn id(name: &str) -> JobId {
 
 fn register(name: &str) -> Command {
     Command::RegisterNode { spec: Node::example(name).spec }
+}
+
+/// The example node as the first release has described it.
+fn old_node(name: &str) -> NodeSpec {
+    NodeSpec { version: "0.1.0".into(), capabilities: None, ..Node::example(name).spec }
+}
+
+fn register_old(name: &str) -> Command {
+    Command::RegisterNode { spec: old_node(name) }
+}
+
+/// The example node as a state of this format stores it.
+pub(crate) fn node_for(state: &State, name: &str) -> NodeSpec {
+    if state.format() < format::FORMAT_MIN { old_node(name) } else { Node::example(name).spec }
+}
+
+/// The state after the first entry of a log, which has raised it to this format.
+pub(crate) fn of_format(format: u32) -> State {
+    let mut state = State::before_log();
+    run(&mut state, [Command::RaiseFormat { format }]);
+    state
+}
+
+/// Raises a state to the newest format.
+fn upgrade(state: &mut State) {
+    run(state, [Command::RaiseFormat { format: format::FORMAT }]).remove(0).reply.unwrap();
 }
 
 fn place(job: &str, version: u64, index: u32, node: &str) -> Command {
@@ -132,7 +159,7 @@ fn codes(applied: &[ApplyOutcome]) -> Vec<Option<RejectedCode>> {
     applied.iter().map(|a| a.reply.as_ref().err().map(|rejected| rejected.code)).collect()
 }
 
-fn bytes_of(state: &State) -> Vec<u8> {
+pub(crate) fn bytes_of(state: &State) -> Vec<u8> {
     let mut bytes = Vec::new();
     snapshot::write(state, &mut bytes).unwrap();
     bytes
@@ -511,15 +538,7 @@ fn arb_command() -> impl Strategy<Value = Command> {
             deadline: Some(Millis(5))
         }),
         node().prop_map(|name| Command::RemoveNode { node: name.parse().unwrap() }),
-        Just(Command::RaiseFormat { format: format::FORMAT }),
-        prop::sample::select(
-            [
-                formats::format_3::examples(),
-                formats::format_4::examples(),
-                formats::later_commands()
-            ]
-            .concat()
-        ),
+        prop::sample::select(formats::examples()),
         (job(), 1..4_u64, 0..4_u32, node())
             .prop_map(|(job, version, index, node)| place(&job, version, index, &node)),
         (0..12_u64).prop_map(|alloc| Command::StopAllocs {
@@ -604,17 +623,29 @@ fn arb_request() -> impl Strategy<Value = Request> {
     })
 }
 
+/// Requests, with the state before them: mostly a new cluster, or else a log from its first entry,
+/// with raises of the format.
+fn arb_history(max: usize) -> impl Strategy<Value = (State, Vec<Request>)> {
+    let raise =
+        (2..=format::FORMAT).prop_map(|format| Request::from(Command::RaiseFormat { format }));
+    let with_raises = prop_oneof![12 => arb_request(), 1 => raise];
+    prop_oneof![
+        3 => (Just(State::default()), prop::collection::vec(arb_request(), 1..max)),
+        1 => (Just(State::before_log()), prop::collection::vec(with_raises, 1..max)),
+    ]
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     /// Two replicas, one restored from a snapshot half way: the same replies and the same bytes.
     #[test]
     fn a_restored_replica_goes_on_as_the_other(
-        requests in prop::collection::vec(arb_request(), 1..80),
+        (start, requests) in arb_history(80),
         half in 0..80_usize,
     ) {
-        let mut one = State::default();
-        let mut other = State::default();
+        let mut one = start.clone();
+        let mut other = start;
         for (i, request) in requests.iter().enumerate() {
             if i == half {
                 other = snapshot::read(&mut bytes_of(&other).as_slice()).unwrap();
@@ -639,11 +670,10 @@ proptest! {
     /// Bytes that are cut off are an error. Changed ones may still be valid, but never cause a panic.
     #[test]
     fn damaged_bytes_are_refused(
-        requests in prop::collection::vec(arb_request(), 1..8),
+        (mut state, requests) in arb_history(8),
         flips in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
         cut in any::<prop::sample::Index>(),
     ) {
-        let mut state = State::default();
         let mut writer = codec::BatchWriter::new(Timestamp(1));
         for (i, request) in requests.iter().enumerate() {
             state.apply(Stamp { index: i as u64 + 1, at: Timestamp(1) }, request);

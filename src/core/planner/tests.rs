@@ -18,6 +18,7 @@ use crate::model::job::{
 use crate::model::name::AllocId;
 use crate::model::node::{Node, NodeState};
 use crate::model::resources::ResourceRequest;
+use crate::state::format::FORMAT;
 use crate::state::{AllocMove, Reply, Stamp, State};
 
 mod autoscale;
@@ -74,7 +75,21 @@ struct Cluster {
 
 impl Cluster {
     fn new(nodes: u32) -> Self {
-        let state = State::default();
+        Self::on(State::default(), nodes)
+    }
+
+    /// One that stores what an earlier release has stored, until [`Self::upgrade`].
+    fn of_format(format: u32, nodes: u32) -> Self {
+        let mut cluster = Self::on(State::before_log(), nodes);
+        cluster.apply(Command::RaiseFormat { format });
+        cluster
+    }
+
+    fn upgrade(&mut self) {
+        self.apply(Command::RaiseFormat { format: FORMAT });
+    }
+
+    fn on(state: State, nodes: u32) -> Self {
         let mut cluster = Self {
             state,
             now: Timestamp(1_000_000),

@@ -49,7 +49,6 @@ impl Fixture {
             repeat_interval: Millis::from_secs(1000),
         }));
         let mut fixture = Self(State::default());
-        fixture.0.apply(stamp(0), &Command::RaiseFormat { format: 4 }.into()).reply.unwrap();
         fixture.apply(0, put);
         fixture
     }

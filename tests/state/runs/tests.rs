@@ -28,7 +28,6 @@ use crate::model::name::{AllocId, JobId, ProjectName};
 use crate::model::node::{Node, NodeState};
 use crate::model::run::{RunId, RunStatus};
 use crate::model::time::{Millis, Timestamp};
-use crate::state::format::FORMAT;
 use crate::state::{
     ApplyOutcome, Command, Placement, Placements, RejectedCode, Reply, Stamp, State, snapshot,
     testing,
@@ -42,13 +41,21 @@ struct Played {
 
 impl Played {
     fn new(files: &str) -> Self {
-        Self::in_format(FORMAT, files)
+        Self::on(State::default(), files)
     }
 
-    fn in_format(format: u32, files: &str) -> Self {
-        let mut played = Self { state: State::default(), now: Timestamp(1_000_000) };
-        played.apply(Command::RaiseFormat { format });
-        played.apply(Command::RegisterNode { spec: Node::example("n1").spec });
+    /// With what an earlier release has stored.
+    fn of_format(format: u32, files: &str) -> Self {
+        let mut state = State::before_log();
+        let stamp = Stamp { index: 1, at: Timestamp(1_000_000) };
+        state.apply(stamp, &Command::RaiseFormat { format }.into()).reply.unwrap();
+        Self::on(state, files)
+    }
+
+    fn on(state: State, files: &str) -> Self {
+        let spec = crate::tests::node_for(&state, "n1");
+        let mut played = Self { state, now: Timestamp(1_000_000) };
+        played.apply(Command::RegisterNode { spec });
         played.submit(files);
         played
     }

@@ -1,5 +1,6 @@
 //! Tokens, admissions, revocations and authorities.
 
+use super::golden::pin_snapshot;
 use super::*;
 use crate::model::access::{
     ApiToken, Authority, Digest, JoinToken, MemberId, MemberRole, Permission, Role,
@@ -265,61 +266,51 @@ fn a_restored_snapshot_leaves_access_alone() {
         ]
     };
     let mut state = State::default();
-    run(
-        &mut state,
-        [
-            Command::RaiseFormat { format: 2 },
-            Command::FoundCluster { cluster_id: 7 },
-            create("ci", 1),
-        ],
-    );
+    run(&mut state, [Command::FoundCluster { cluster_id: 7 }, create("ci", 1)]);
     let backup = bytes_of(&state);
     run(&mut state, [change(AccessChange::RevokeToken { name: "ci".parse().unwrap() })]);
     run(&mut state, restore(backup.clone()));
     assert_eq!(state.access().tokens().count(), 0);
 
     let mut other = State::default();
-    run(
-        &mut other,
-        [
-            Command::RaiseFormat { format: 2 },
-            Command::FoundCluster { cluster_id: 8 },
-            create("b", 2),
-        ],
-    );
+    run(&mut other, [Command::FoundCluster { cluster_id: 8 }, create("b", 2)]);
     run(&mut other, restore(backup));
     let names: Vec<_> = other.access().tokens().map(|token| token.name.to_string()).collect();
     assert_eq!(names, ["b", "ci"]);
 }
 
 #[test]
-fn tokens_of_servers_that_are_no_members_end_with_format_3() {
+fn tokens_of_servers_that_are_no_members_end_with_a_restore_or_the_upgrade() {
     let of_server = |name: &str, secret| {
         let created_by = format!("server {name}");
         let token = ApiToken { created_by, ..token(&format!("admin-{name}"), secret) };
         change(AccessChange::CreateToken { token, replace: false })
     };
-    let cluster = |cluster_id, format| {
-        let mut state = State::default();
-        let start = [Command::RaiseFormat { format }, Command::FoundCluster { cluster_id }];
-        run(&mut state, start.into_iter().chain([found(1), of_server("s1", cluster_id as u8)]));
+    let cluster = |cluster_id, mut state| {
+        run(
+            &mut state,
+            [Command::FoundCluster { cluster_id }, found(1), of_server("s1", cluster_id as u8)],
+        );
         state
     };
-    let mut old = cluster(7, 2);
+    let mut old = cluster(7, of_format(2));
     let program = change(AccessChange::CreateToken { token: token("ci", 2), replace: false });
     run(&mut old, [of_server("s3", 3), program]);
     let names = |state: &State| -> Vec<_> {
         state.access().tokens().map(|token| token.name.to_string()).collect()
     };
-    for (format, restored) in [(2, &["admin-s1", "admin-s3", "ci"][..]), (3, &["admin-s1", "ci"])] {
-        let mut new = cluster(8, format);
+    for (start, restored) in [
+        (of_format(2), &["admin-s1", "admin-s3", "ci"][..]),
+        (State::default(), &["admin-s1", "ci"]),
+    ] {
+        let mut new = cluster(8, start);
         let bytes = bytes_of(&old);
         let length = bytes.len() as u64;
         let checksum = xxhash_rust::xxh3::xxh3_64(&bytes);
         let commit = Command::RestoreCommit { length, checksum, keep_zk: false };
         run(&mut new, [Command::RestoreChunk { offset: 0, bytes }, commit]);
         assert_eq!(names(&new), restored);
-        run(&mut new, [Command::RaiseFormat { format: 3 }]);
+        upgrade(&mut new);
         assert_eq!(names(&new), ["admin-s1", "ci"]);
     }
 }
@@ -331,8 +322,7 @@ fn a_snapshot_sealed_by_another_keyring_asks_for_it() {
         let founder = member(MemberRole::Server, "s1");
         change(AccessChange::FoundAuthority { authority: sealed(key), founder })
     };
-    let start =
-        |cluster_id| [Command::RaiseFormat { format: 2 }, Command::FoundCluster { cluster_id }];
+    let start = |cluster_id| [Command::FoundCluster { cluster_id }];
     let mut old = State::default();
     let mut new = State::default();
     run(&mut old, start(7));
@@ -361,7 +351,7 @@ fn a_snapshot_sealed_by_another_keyring_asks_for_it() {
 
 #[test]
 fn the_bytes_of_access_are_pinned() {
-    let mut state = State::default();
+    let mut state = State::before_log();
     let mut writer = codec::BatchWriter::new(Timestamp(1_700_000_000_000));
     let n1 = member(MemberRole::Agent, "n1");
     let commands = [
@@ -379,7 +369,6 @@ fn the_bytes_of_access_are_pinned() {
         change(AccessChange::RevokeToken { name: "old".parse().unwrap() }),
     ];
     for (i, command) in commands.into_iter().enumerate() {
-        assert_eq!(command.format(), 2);
         let request = Request::from(command);
         writer.push(&codec::encode_request(&request).unwrap());
         let stamp = Stamp { index: i as u64 + 1, at: Timestamp(1000 + i as u64) };
@@ -400,15 +389,14 @@ pub(super) fn declare(secret: u8) -> Command {
     change(AccessChange::DeclareToken { digest: Digest([secret; 32]) })
 }
 
-fn with_authority() -> State {
-    let mut state = State::default();
-    run(&mut state, [Command::RaiseFormat { format: 3 }, found(0)]);
+fn with_authority(mut state: State) -> State {
+    run(&mut state, [found(0)]);
     state
 }
 
 #[test]
 fn a_secret_admits_a_used_name_unless_it_is_connected_or_revoked() {
-    let mut state = with_authority();
+    let mut state = with_authority(State::default());
     let n1 = member(MemberRole::Agent, "n1");
     let key = |key| by_secret("n1", key);
     let applied = run(&mut state, [key(1), key(2), register("n1"), key(2), key(3)]);
@@ -421,26 +409,30 @@ fn a_secret_admits_a_used_name_unless_it_is_connected_or_revoked() {
 
 #[test]
 fn admissions_without_a_node_expire_but_revocations_do_not() {
-    let mut state = with_authority();
-    let [gone, live, revoked] = ["n1", "n2", "n3"].map(|name| member(MemberRole::Agent, name));
-    run(&mut state, ["n1", "n2", "n3"].map(|name| by_secret(name, 1)));
-    run(&mut state, [change(AccessChange::Revoke { member: revoked.clone() }), declare(1)]);
-    let bytes = bytes_of(&state);
-    super::golden::golden("snapshot-declared-v1.bin", &bytes);
-    let mut state = crate::snapshot::read(&mut bytes.as_slice()).unwrap();
-    assert!(state.access().has_admitted(&gone) && state.access().was_declared(&Digest([1; 32])));
-    run(&mut state, [register("n2")]);
-    let late = Stamp { index: 99, at: Timestamp(2 * crate::limits::CERTIFICATE_MS) };
-    issue(&state.apply(late, &by_secret("n4", 1).into()));
-    assert!(!state.access().has_admitted(&gone) && state.access().has_admitted(&live));
-    assert!(state.access().refuses(&revoked, 1));
+    pin_snapshot("snapshot-declared-v1.bin", |state| {
+        let mut state = with_authority(state);
+        let [gone, live, revoked] = ["n1", "n2", "n3"].map(|name| member(MemberRole::Agent, name));
+        run(&mut state, ["n1", "n2", "n3"].map(|name| by_secret(name, 1)));
+        run(&mut state, [change(AccessChange::Revoke { member: revoked.clone() }), declare(1)]);
+        let bytes = bytes_of(&state);
+        let mut state = crate::snapshot::read(&mut bytes.as_slice()).unwrap();
+        assert!(
+            state.access().has_admitted(&gone) && state.access().was_declared(&Digest([1; 32]))
+        );
+        run(&mut state, [register("n2")]);
+        let late = Stamp { index: 99, at: Timestamp(2 * crate::limits::CERTIFICATE_MS) };
+        issue(&state.apply(late, &by_secret("n4", 1).into()));
+        assert!(!state.access().has_admitted(&gone) && state.access().has_admitted(&live));
+        assert!(state.access().refuses(&revoked, 1));
+        bytes
+    });
 }
 
 #[test]
 fn a_declared_token_ends_the_previous_one_and_never_returns() {
     let valid =
         |state: &State| [1, 2, 3].map(|one| state.access().token_of(&Digest([one; 32])).is_some());
-    let mut state = with_authority();
+    let mut state = with_authority(State::default());
     run(&mut state, [declare(1), declare(2), declare(1)]);
     assert_eq!(valid(&state), [false, true, false]);
     let mut restored = state.clone();

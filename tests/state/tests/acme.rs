@@ -41,7 +41,6 @@ fn directory(url: &str) -> CertificateChange {
 /// Applies changes, and continues from a snapshot. Returns whether there is an order, a failure, and
 /// a certificate of the current authority.
 fn after(state: &mut State, changes: Vec<CertificateChange>) -> [bool; 3] {
-    run(state, [Command::RaiseFormat { format: 3 }]);
     run(state, changes.into_iter().map(|one| Command::ChangeCertificates(Box::new(one))));
     *state = snapshot::read(&mut bytes_of(state).as_slice()).unwrap();
     let table = state.certificates();

@@ -6,7 +6,6 @@ use crate::Command;
 use crate::alerts::AlertChange;
 use crate::model::alert::{Alert, AlertId, Rule, RuleFile, RuleGroup};
 use crate::model::time::Timestamp;
-use crate::testing;
 
 /// One change of each kind, about one rule of a file.
 pub(super) fn changes(rule: u64) -> Vec<Command> {
@@ -34,7 +33,7 @@ pub(super) fn changes(rule: u64) -> Vec<Command> {
 
 #[test]
 fn an_evaluation_of_a_replaced_rule_changes_nothing() {
-    let mut state = testing::with_format(3);
+    let mut state = State::default();
     super::run(&mut state, changes(1).into_iter().take(3));
     assert_eq!(
         (state.alerts().firing().count(), state.alerts().error(None, 1)),

@@ -1,6 +1,6 @@
 //! The table of anomalies: repeated commands, limits, snapshots, and purged jobs.
 
-use super::golden::golden;
+use super::golden::pin_snapshot;
 use super::{bytes_of, id, run};
 use crate::anomalies::AnomalyChange;
 use crate::jobfile::{self, Format};
@@ -9,14 +9,12 @@ use crate::model::anomaly::Anomaly;
 use crate::model::time::Timestamp;
 use crate::{Command, State, snapshot};
 
-fn with_jobs(count: usize) -> State {
+fn with_jobs(mut state: State, count: usize) -> State {
     let submit = |number| {
         let text = format!("{{ job: j{number}, image: a, replicas: 1 }}");
         let spec = jobfile::read(&text, Format::Yaml).unwrap().remove(0).into();
         Command::SubmitJob { spec, if_version: None }
     };
-    let mut state = State::default();
-    run(&mut state, [Command::RaiseFormat { format: 3 }]);
     run(&mut state, (0..count).map(submit));
     state
 }
@@ -35,25 +33,30 @@ fn emits(state: &mut State, anomaly: Anomaly) -> bool {
 
 #[test]
 fn an_anomaly_starts_and_ends_once_and_is_purged_with_its_job() {
-    let mut state = with_jobs(1);
-    let changes = [end(0, 0), start(0, 0), start(0, 0), end(0, 0), end(0, 0), start(0, 0)];
-    assert_eq!(changes.map(|one| emits(&mut state, one)), [false, true, false, true, false, false]);
-    assert!(emits(&mut state, Anomaly { started_at: Timestamp(10), ..start(0, 0) }));
-    let bytes = bytes_of(&state);
-    golden("snapshot-anomalies-v1.bin", &bytes);
-    let read = snapshot::read(&mut bytes.as_slice()).unwrap();
-    assert!(read.anomalies().all().eq(state.anomalies().all()));
-    run(&mut state, [Command::StopJob { job: id("j0"), purge: true }]);
-    let allocs = Vec::new();
-    let jobs = vec![id("j0")];
-    run(&mut state, [Command::CollectGarbage { allocs, jobs, replies_before: Timestamp(0) }]);
-    assert!(!emits(&mut state, start(0, 1)));
-    assert_eq!(state.anomalies().all().count(), 0);
+    pin_snapshot("snapshot-anomalies-v1.bin", |state| {
+        let mut state = with_jobs(state, 1);
+        let changes = [end(0, 0), start(0, 0), start(0, 0), end(0, 0), end(0, 0), start(0, 0)];
+        assert_eq!(
+            changes.map(|one| emits(&mut state, one)),
+            [false, true, false, true, false, false]
+        );
+        assert!(emits(&mut state, Anomaly { started_at: Timestamp(10), ..start(0, 0) }));
+        let bytes = bytes_of(&state);
+        let read = snapshot::read(&mut bytes.as_slice()).unwrap();
+        assert!(read.anomalies().all().eq(state.anomalies().all()));
+        run(&mut state, [Command::StopJob { job: id("j0"), purge: true }]);
+        let allocs = Vec::new();
+        let jobs = vec![id("j0")];
+        run(&mut state, [Command::CollectGarbage { allocs, jobs, replies_before: Timestamp(0) }]);
+        assert!(!emits(&mut state, start(0, 1)));
+        assert_eq!(state.anomalies().all().count(), 0);
+        bytes
+    });
 }
 
 #[test]
 fn only_ended_anomalies_expire_at_the_limits() {
-    let mut state = with_jobs(ANOMALY_JOBS_MAX + 1);
+    let mut state = with_jobs(State::default(), ANOMALY_JOBS_MAX + 1);
     assert!((0..ANOMALY_JOBS_MAX).all(|job| emits(&mut state, start(job, 0))));
     assert!(!emits(&mut state, start(ANOMALY_JOBS_MAX, 0)));
     assert!(emits(&mut state, end(7, 0)) && emits(&mut state, start(ANOMALY_JOBS_MAX, 0)));

@@ -14,7 +14,7 @@ use crate::model::role::{RoleBinding, Subject};
 use crate::model::time::Timestamp;
 use crate::pools::PoolChange;
 use crate::roles::RoleChange;
-use crate::{Command, Request, Stamp, State, snapshot, testing};
+use crate::{Command, Request, Stamp, State, snapshot};
 
 const EXPIRY: Timestamp = Timestamp(500);
 
@@ -36,8 +36,8 @@ fn binding(name: &str) -> RoleBinding {
 struct AuthorSite(State);
 
 impl AuthorSite {
-    fn new(format: u32) -> Self {
-        let mut site = Self(testing::with_format(format));
+    fn new() -> Self {
+        let mut site = Self(State::default());
         for name in ["ann", "bob", "server"] {
             site.create(name);
             assert!(site.apply(Command::from(RoleChange::Bind(binding(name)))));
@@ -83,7 +83,7 @@ impl AuthorSite {
 #[test]
 fn a_suspension_ends_the_run_and_lasts_until_a_takeover() {
     for is_revoked in [false, true] {
-        let mut site = AuthorSite::new(5);
+        let mut site = AuthorSite::new();
         site.put("ann", true, BackupSpec::example());
         site.put("bob", false, BackupSpec::example());
         assert!(site.apply(BackupAction::Suspend.on(&backup())));
@@ -114,7 +114,7 @@ fn a_suspension_ends_the_run_and_lasts_until_a_takeover() {
 fn a_command_has_the_author_that_has_changed_it() {
     let spec =
         BackupSpec { before: [(id("db"), "dump".to_owned())].into(), ..BackupSpec::example() };
-    let mut site = AuthorSite::new(5);
+    let mut site = AuthorSite::new();
     site.put("ann", true, BackupSpec::example());
     site.put("bob", false, spec.clone());
     site.put("ann", false, spec.clone());
@@ -125,24 +125,26 @@ fn a_command_has_the_author_that_has_changed_it() {
 }
 
 #[test]
-fn backups_of_the_cluster_of_a_server_and_of_older_formats_are_not_suspended() {
-    for (format, by, scope, loss) in [
-        (5, "ann", BackupScope::Cluster, Some(AuthorLoss::Revoked)),
-        (5, "ann", BackupScope::AllProjects, Some(AuthorLoss::Revoked)),
-        (5, "server", BackupScope::Project, Some(AuthorLoss::Revoked)),
-        (4, "ann", BackupScope::Project, None),
+fn backups_of_the_cluster_and_of_a_server_are_not_suspended() {
+    for (by, scope) in [
+        ("ann", BackupScope::Cluster),
+        ("ann", BackupScope::AllProjects),
+        ("server", BackupScope::Project),
     ] {
-        let mut site = AuthorSite::new(format);
+        let mut site = AuthorSite::new();
         site.put(by, true, BackupSpec { scope, ..BackupSpec::example() });
         site.revoke(by);
-        assert_eq!(site.0.order_loss(&StandingOrder::Backup(backup()), EXPIRY), loss);
+        assert_eq!(
+            site.0.order_loss(&StandingOrder::Backup(backup()), EXPIRY),
+            Some(AuthorLoss::Revoked)
+        );
         assert!(!site.is_suspended());
     }
 }
 
 #[test]
 fn a_server_s_token_that_has_gone_without_a_revocation_is_no_loss() {
-    let mut site = AuthorSite(testing::with_format(5));
+    let mut site = AuthorSite(State::default());
     site.put("server", true, BackupSpec::example());
     assert_eq!(site.0.order_loss(&StandingOrder::Backup(backup()), Timestamp(2)), None);
 }
@@ -151,7 +153,7 @@ fn a_server_s_token_that_has_gone_without_a_revocation_is_no_loss() {
 fn a_restore_gives_each_order_the_author_of_its_settings() {
     let spec = PoolSpec::new("w".parse().unwrap(), "w".into(), 3, PoolProvider::Job(id("hosts")));
     let orders = [StandingOrder::Backup(backup()), StandingOrder::Pool(spec.name.clone())];
-    let mut site = AuthorSite::new(5);
+    let mut site = AuthorSite::new();
     site.put("ann", true, BackupSpec::example());
     site.write("ann", false, PoolChange::Put(spec.clone()).into());
     let mut restored = site.0.clone();

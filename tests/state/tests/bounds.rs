@@ -14,9 +14,9 @@ use crate::state::projects::ProjectChange;
 use crate::state::runs::{Run, RunChange, RunSelection, RunVerb};
 use crate::state::variables::{VariableChange, VariableEdit};
 
-fn state_of(format: u32, commands: impl IntoIterator<Item = Command>) -> State {
+fn state_of(commands: impl IntoIterator<Item = Command>) -> State {
     let mut state = State::default();
-    for command in [Command::RaiseFormat { format }, register("n1")].into_iter().chain(commands) {
+    for command in [register("n1")].into_iter().chain(commands) {
         wholly(&mut state, command).unwrap();
     }
     state
@@ -29,7 +29,7 @@ fn next(state: &State) -> Stamp {
 /// Applies a command, and leaves its rest in the backlog.
 fn begin(state: &mut State, command: Command) -> ApplyOutcome {
     let applied = state.apply(next(state), &command.into());
-    assert!(state.format() < 3 || applied.work < 3 * REQUEST_WORK_MAX, "{}", applied.work);
+    assert!(applied.work < 3 * REQUEST_WORK_MAX, "{}", applied.work);
     applied
 }
 
@@ -106,13 +106,10 @@ fn checked(state: &State, path: &str, json: &str) -> Command {
     VariableChange { checked, ..edit(layer, path, json) }.into()
 }
 
-fn inner_and_outer(format: u32) -> State {
-    state_of(format, [workflow("inner", 100, MATRIX), workflow("outer", 100, "job: inner")])
-}
-
 #[test]
 fn a_run_with_too_many_cells_fails_with_those_that_started_it() {
-    let mut state = inner_and_outer(3);
+    let mut state =
+        state_of([workflow("inner", 100, MATRIX), workflow("outer", 100, "job: inner")]);
     assert_eq!(wholly(&mut state, start("outer")), Ok(Reply::Run { number: Some(1) }));
     let run = run_of(&state, "outer.1");
     assert_eq!(run.status, RunStatus::Failed);
@@ -122,36 +119,8 @@ fn a_run_with_too_many_cells_fails_with_those_that_started_it() {
 }
 
 #[test]
-fn a_fatal_entry_of_format_2_fails_its_run_and_a_large_one_is_applied_as_released() {
-    let mut state = inner_and_outer(2);
-    assert_eq!(begin(&mut state, start("outer")).reply, Ok(Reply::Run { number: Some(1) }));
-    let run = run_of(&state, "outer.1");
-    assert_eq!(run.status, RunStatus::Failed);
-    assert!(
-        run.reason.sentence().contains("one request would create 10000000 cells or more"),
-        "{}",
-        run.reason.sentence()
-    );
-    assert_eq!((cells(&state), state.backlog(), state.runs().active().count()), (0, 0, 0));
-    begin(&mut state, workflow("large", 11, MATRIX));
-    begin(&mut state, start("large"));
-    assert_eq!((cells(&state), state.backlog()), (110_000, 0));
-}
-
-#[test]
-fn at_format_2_the_server_that_receives_a_request_checks_the_bounds() {
-    let state = state_of(2, [workflow("large", 11, SERIAL), workflow("fine", 10, SERIAL)]);
-    assert!(state.needs_bounds_check(&start("large")));
-    let refused = state.check_bounds(&start("large").into()).unwrap_err();
-    assert_eq!(refused.code, RejectedCode::TooLarge);
-    assert!(refused.message.starts_with("step s10 of large would have failed: "), "{refused}");
-    assert_eq!(state.check_bounds(&start("fine").into()), Ok(()));
-    assert_eq!(state.check_bounds(&start("unknown").into()), Ok(()), "the log refuses that");
-}
-
-#[test]
 fn the_runs_of_a_project_have_a_size_before_and_after_their_end() {
-    let mut state = state_of(3, [workflow("a", 10, SERIAL), workflow("small", 1, "command: x")]);
+    let mut state = state_of([workflow("a", 10, SERIAL), workflow("small", 1, "command: x")]);
     let project = Default::default();
     for _ in 0..10 {
         wholly(&mut state, start("a")).unwrap();
@@ -173,7 +142,7 @@ fn the_runs_of_a_project_have_a_size_before_and_after_their_end() {
 
 #[test]
 fn a_run_is_cancelled_while_its_cells_are_still_created() {
-    let mut state = state_of(3, [workflow("a", 3, MATRIX)]);
+    let mut state = state_of([workflow("a", 3, MATRIX)]);
     assert!(begin(&mut state, start("a")).unfinished);
     assert!(begin(&mut state, control(RunVerb::Cancel)).unfinished);
     assert_eq!(state.runs().ready(&id("a")).flat_map(|(.., cells)| cells).count(), 0);
@@ -185,7 +154,7 @@ fn a_run_is_cancelled_while_its_cells_are_still_created() {
 #[test]
 fn every_trigger_on_a_variable_starts_its_run() {
     let listener = "{ job: a, trigger: { variable: go }, steps: { a: { command: x } } }";
-    let mut state = state_of(3, copies(listener, 3000));
+    let mut state = state_of(copies(listener, 3000));
     assert!(begin(&mut state, put("go", "1")).unfinished);
     let mut other = read_again(&state);
     for state in [&mut state, &mut other] {
@@ -204,14 +173,14 @@ fn a_trigger_that_starts_no_run_leaves_the_reason() {
     let start =
         RunChange::Start { job: id("a"), inputs, trigger: Default::default(), by: "ann".into() };
     let start = Command::ChangeRuns(Box::new(start));
-    let state = state_of(3, [submit(parsed(&yaml)), start, put("go", "1")]);
+    let state = state_of([submit(parsed(&yaml)), start, put("go", "1")]);
     let why = state.runs().workflow_state(&id("a")).unwrap().refused.as_ref().map(Render::sentence);
     assert_eq!(why.as_deref(), Some("input n: \"go\" is not a valid number"));
 }
 
 #[test]
 fn many_runs_are_paused_and_not_resumed_meanwhile() {
-    let mut state = state_of(3, [workflow("a", 1, "command: x")]);
+    let mut state = state_of([workflow("a", 1, "command: x")]);
     for _ in 0..6000 {
         begin(&mut state, start("a"));
     }
@@ -233,7 +202,7 @@ fn a_project_is_deleted_in_several_entries() {
     let project = || "shop".parse().unwrap();
     let variables =
         (0..20_000).map(|i| edit(Layer::Project(project()), &format!("k{i}"), "1").into());
-    let mut state = state_of(3, variables);
+    let mut state = state_of(variables);
     let change = ProjectChange::Delete { cascade: true };
     assert!(begin(&mut state, Command::ChangeProject { project: project(), change }).unfinished);
     assert!(state.projects().get(&project()).is_some(), "a new one would get its variables");
@@ -243,7 +212,7 @@ fn a_project_is_deleted_in_several_entries() {
 
 #[test]
 fn all_replicas_of_a_large_job_are_stopped() {
-    let mut state = state_of(3, []);
+    let mut state = state_of([]);
     let mut node = Node::example("n1").spec;
     (node.resources.cpu_milli, node.resources.memory) = (1 << 40, 1 << 60);
     begin(&mut state, Command::RegisterNode { spec: node });
@@ -260,7 +229,7 @@ const READER: &str = "{ job: a, command: x, replicas: 1, environment: { A: { tem
 #[test]
 fn many_readers_are_checked_outside_and_get_the_newest_values() {
     let variables = [put("a", "false"), put("b", "false")];
-    let mut state = state_of(3, variables.into_iter().chain(copies(READER, 3000)));
+    let mut state = state_of(variables.into_iter().chain(copies(READER, 3000)));
     assert_eq!(codes(&[begin(&mut state, put("a", "true"))]), [Some(RejectedCode::Unchecked)]);
     let broken = edit(Layer::Project(Default::default()), "a", "7");
     let refused = state.check_readers(&broken.key, &state.variables_after(&broken).unwrap());
@@ -291,7 +260,7 @@ proptest! {
             "{ job: web, command: x, replicas: 1, environment: \
              { A: { template: \"${{ has(var.a.k) ? var.a.k : 'none' }}\" } } }",
         );
-        let mut state = state_of(3, [submit(spec.clone())]);
+        let mut state = state_of( [submit(spec.clone())]);
         for (layer, path, value, lock) in writes {
             let layer = Layer::Job(id("web")).chain().swap_remove(layer);
             let edit = VariableEdit::Put { value: VALUES[value].into(), json: true, lock: Some(lock) };
@@ -307,7 +276,7 @@ proptest! {
 
 #[test]
 fn writes_wait_for_earlier_reservations_of_their_layer() {
-    let mut state = state_of(3, []);
+    let mut state = state_of([]);
     let [shop, lab] = ["shop", "lab"].map(|name| Layer::Project(name.parse().unwrap()));
     let write = |state: &mut State, layer: &Layer, reservation| {
         let change = VariableChange { reservation, ..edit(layer.clone(), "a", "1") };
@@ -331,19 +300,17 @@ fn writes_wait_for_earlier_reservations_of_their_layer() {
 }
 
 #[test]
-fn an_entry_of_format_3_postpones_what_comes_after_enough_work() {
+fn an_entry_postpones_what_comes_after_enough_work() {
     let requests: Vec<Request> =
         (0..BATCH_REQUESTS_MAX).map(|i| put(&format!("k{i}"), "1").into()).collect();
-    for (format, postpones) in [(2, false), (3, true)] {
-        let mut state = state_of(format, []);
-        let replies = state.apply_entry(next(&state), &requests);
-        let applied = replies.iter().take_while(|reply| reply.is_ok()).count();
-        assert_eq!((applied < requests.len(), state.variables().count()), (postpones, applied));
-        let is_postponed = |reply: &Result<_, Rejected>| {
-            reply.as_ref().is_err_and(|rejected| rejected.code == RejectedCode::Postponed)
-        };
-        assert!(applied > 1000 && replies[applied..].iter().all(is_postponed));
-    }
+    let mut state = state_of([]);
+    let replies = state.apply_entry(next(&state), &requests);
+    let applied = replies.iter().take_while(|reply| reply.is_ok()).count();
+    assert_eq!((applied < requests.len(), state.variables().count()), (true, applied));
+    let is_postponed = |reply: &Result<_, Rejected>| {
+        reply.as_ref().is_err_and(|rejected| rejected.code == RejectedCode::Postponed)
+    };
+    assert!(applied > 1000 && replies[applied..].iter().all(is_postponed));
 }
 
 #[test]
@@ -354,15 +321,14 @@ fn an_expression_that_reads_too_much_fails_its_step() {
         "{{ job: a, inputs: {{ a: {{ type: json, default: [{list}] }} }}, \
          steps: {{ a: {{ command: x, concurrency: '{reads}' }} }} }}"
     );
-    let reason = run_of(&state_of(3, [submit(parsed(&yaml)), start("a")]), "a.1").reason.sentence();
+    let reason = run_of(&state_of([submit(parsed(&yaml)), start("a")]), "a.1").reason.sentence();
     assert!(reason.starts_with("a failed: concurrency.group reads too much"), "{reason}");
 }
 
 #[test]
 fn a_snapshot_has_each_version_of_a_workflow_once() {
     let version = |number: usize| workflow("a", 1, &format!("command: marker-{number}-"));
-    let history = |format| {
-        let mut state = state_of(format, []);
+    let history = |mut state| {
         // The job keeps only the last 20 versions.
         for number in 1..=25 {
             begin(&mut state, version(number));
@@ -374,8 +340,8 @@ fn a_snapshot_has_each_version_of_a_workflow_once() {
         let marker = format!("marker-{number}-");
         bytes_of(state).windows(marker.len()).filter(|bytes| *bytes == marker.as_bytes()).count()
     };
-    let old = history(2);
-    let mut new = history(3);
+    let old = history(of_format(2));
+    let mut new = history(state_of([]));
     assert_eq!([count(&old, 25), count(&new, 25), count(&new, 1)], [4, 1, 1]);
     for state in [&old, &new] {
         let again = read_again(state);

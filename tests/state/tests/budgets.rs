@@ -3,11 +3,10 @@
 use proptest::prelude::*;
 
 use super::golden::golden;
-use super::{bytes_of, id, run};
+use super::{bytes_of, id, register_old, run};
 use crate::budgets::{BudgetChange, BudgetPatch};
 use crate::jobfile::{Format, read};
 use crate::model::name::ProjectName;
-use crate::model::node::Node;
 use crate::model::run::RunId;
 use crate::model::workflow::budget::{Amount, parse_usage};
 use crate::runs::RunChange;
@@ -51,7 +50,7 @@ fn the_bytes_of_budgets_are_pinned() {
     }
     let commands = vec![
         Command::RaiseFormat { format: 3 },
-        Command::RegisterNode { spec: Node::example("n1").spec },
+        register_old("n1"),
         Command::SubmitJob { spec, if_version: None },
         set(Some(9_000_000)),
         Command::ChangeRuns(Box::new(RunChange::Start { job: id("web"), inputs, trigger, by })),
@@ -60,7 +59,7 @@ fn the_bytes_of_budgets_are_pinned() {
         BudgetChange::Check.into(),
     ];
     golden("log-entry-budgets-v1.bin", &codec::to_bytes(&commands).unwrap());
-    let mut state = State::default();
+    let mut state = State::before_log();
     assert!(run(&mut state, commands).iter().all(|outcome| outcome.reply.is_ok()));
     assert_eq!(testing::budget_meters_and_queues(&state), (1, 1));
     golden("snapshot-budgets-v1.bin", &bytes_of(&state));
@@ -69,9 +68,9 @@ fn the_bytes_of_budgets_are_pinned() {
 #[test]
 fn a_budget_is_deleted_and_restored_with_its_project() {
     let mut state = State::default();
-    let mut backup = State::default();
+    let mut backup = State::before_log();
     let name = ProjectName::default();
-    run(&mut state, [Command::RaiseFormat { format: 3 }, set(Some(5))]);
+    run(&mut state, [set(Some(5))]);
     testing::save_project_rows(&state, &name, &mut backup);
     testing::remove_project_rows(&mut state, &name);
     assert_eq!(testing::budget_rows(&state), 0);

@@ -1,12 +1,11 @@
-//! The capabilities of agents and proxies: sent or derived, stored from format 5 on.
+//! The capabilities of agents and proxies: their names, and how they are stored.
 
 use std::collections::BTreeSet;
 
-use super::{bytes_of, run};
-use crate::model::capability::{Capabilities, Capability};
+use super::{bytes_of, of_format, run, upgrade};
+use crate::model::capability::Capabilities;
 use crate::model::name::NodeName;
 use crate::model::node::{Node, NodeSpec, NodeState};
-use crate::pools::{PoolChange, PoolDecision};
 use crate::proxies::ProxyChange;
 use crate::{Command, State, codec, snapshot};
 
@@ -23,19 +22,10 @@ fn agent(version: &str, capabilities: Option<Capabilities>) -> NodeSpec {
 }
 
 fn apply(state: &mut State, command: Command) {
-    assert!(command.format() <= state.format(), "{command:?}");
     run(state, [command]).remove(0).reply.unwrap();
 }
 
-fn cluster(format: u32) -> State {
-    let mut state = State::default();
-    apply(&mut state, Command::RaiseFormat { format });
-    state
-}
-
-/// Registers a node as the leader does.
 fn register(state: &mut State, spec: NodeSpec) {
-    let spec = state.stored_spec(spec);
     apply(state, Command::RegisterNode { spec });
 }
 
@@ -49,97 +39,54 @@ fn add_set(version: &str) -> Command {
 }
 
 #[test]
-fn an_absent_set_is_derived_and_an_empty_one_is_not() {
-    let asked = [Capability::LabelsOwners, Capability::ChecksVolumes];
-    for (version, expected) in [
-        ("0.1.0", [false, false]),
-        ("0.2.0", [false, false]),
-        ("0.3.0", [true, false]),
-        ("0.4.0", [true, true]),
-        ("0.10.0", [true, true]),
-    ] {
-        assert_eq!(asked.map(|one| agent(version, None).can(one)), expected, "{version}");
-    }
-    let mut spec = agent("0.1.0", None);
-    assert!(!spec.can(Capability::TaskOptions));
-    spec.attributes.insert(NodeSpec::OPTIONS.into(), "yes".into());
-    assert!(spec.can(Capability::TaskOptions));
-
-    let spec = NodeSpec { version: "0.5.0".into(), capabilities: Some(set_of(&[])), ..spec };
-    let spec: NodeSpec = codec::from_bytes(&codec::to_bytes(&spec).unwrap()).unwrap();
-    assert!(!spec.can(Capability::TaskOptions) && !spec.can(Capability::ChecksVolumes));
-}
-
-#[test]
 fn the_names_of_released_capabilities_stay() {
-    let released = "checks_networks checks_volumes custom_exec default_working_dir \
-        extended_health_checks extended_task_options inspects_images labels_canaries labels_owners \
-        lists_volumes mounts_sandbox process_volumes reports_usage runs_framework_tasks \
-        shares_gpus task_options";
-    let names = Capabilities::of_agent().to_strings();
-    for name in released.split(' ') {
-        assert!(names.contains(&name.to_owned()), "{name}");
-    }
-    assert!(Capabilities::of_proxy().to_strings().contains(&"route_rules".to_owned()));
+    let released = "check_headers checks_networks checks_volumes command_addresses custom_exec \
+        default_working_dir enforces_writers extended_health_checks extended_task_options \
+        fences_volumes inserts_secrets inspects_images keeps_snapshots labels_canaries \
+        labels_owners lists_volumes loads_images mounts_sandbox mounts_time_zones \
+        prepares_directories process_volumes replica_addresses reports_usage restores_damaged \
+        runs_framework_tasks shares_gpus stages_copies task_options";
+    assert_eq!(Capabilities::of_agent().to_strings().join(" "), released);
+    assert_eq!(Capabilities::of_proxy().to_strings(), ["connection_rules", "route_rules"]);
 }
 
 #[test]
-fn a_set_changes_no_byte_below_format_5_and_is_added_afterwards() {
-    let mut with_set = cluster(4);
-    let mut without = cluster(4);
-    register(&mut with_set, agent("0.5.0", Some(Capabilities::of_agent())));
-    register(&mut without, agent("0.5.0", None));
-    assert_eq!(bytes_of(&with_set), bytes_of(&without));
-
-    apply(&mut with_set, Command::RaiseFormat { format: 5 });
-    apply(&mut with_set, add_set("0.5.0"));
-    assert_eq!(stored(&with_set), Some(Capabilities::of_agent()));
-}
-
-#[test]
-fn every_command_with_a_set_needs_format_5() {
-    let spec = agent("0.5.0", Some(set_of(&[])));
-    let mut decision = PoolDecision::default();
-    decision.status.template = Some(spec.clone());
-    for command in [
-        Command::RegisterNode { spec },
-        add_set("0.5.0"),
-        PoolChange::Decide("w".parse().unwrap(), decision.into()).into(),
-        ProxyChange::SetCapabilities(name(), None).into(),
-    ] {
-        assert_eq!(command.format(), 5, "{command:?}");
+fn an_empty_set_differs_from_an_absent_one() {
+    for capabilities in [None, Some(set_of(&[]))] {
+        let spec = agent("0.5.0", capabilities);
+        assert_eq!(codec::from_bytes::<NodeSpec>(&codec::to_bytes(&spec).unwrap()).unwrap(), spec);
     }
 }
 
 #[test]
-fn a_downgrade_removes_the_set_and_a_late_command_does_not_bring_it_back() {
-    let mut state = cluster(5);
-    register(&mut state, agent("0.5.0", Some(Capabilities::of_agent())));
-    assert!(stored(&state).is_some());
-    register(&mut state, agent("0.4.0", None));
-    apply(&mut state, add_set("0.5.0"));
+fn a_node_that_was_stored_without_a_set_gets_that_of_its_version() {
+    let mut state = of_format(4);
+    register(&mut state, agent("0.5.0", None));
+    upgrade(&mut state);
+    apply(&mut state, add_set("0.6.0"));
     assert_eq!(stored(&state), None);
+    apply(&mut state, add_set("0.5.0"));
+    assert_eq!(stored(&state), Some(Capabilities::of_agent()));
 }
 
 #[test]
 fn a_snapshot_keeps_unknown_names_in_their_order() {
     let names = ["a_later_one", "checks_volumes", "some_later_one"];
-    let mut state = cluster(5);
+    let mut state = State::default();
     register(&mut state, agent("0.9.0", Some(set_of(&names))));
     let read = snapshot::read(&mut bytes_of(&state).as_slice()).unwrap();
     let node = read.node(&name()).unwrap();
-    assert!(node.can(Capability::ChecksVolumes) && !node.can(Capability::LabelsOwners));
     let encoded = codec::to_bytes(&node.capabilities).unwrap();
     assert_eq!(encoded, codec::to_bytes(&names.to_vec()).unwrap());
 }
 
 #[test]
 fn a_restore_keeps_the_set_of_a_connected_agent() {
-    let mut state = cluster(4);
+    let mut state = of_format(4);
     apply(&mut state, Command::FoundCluster { cluster_id: 7 });
     register(&mut state, agent("0.4.0", None));
     let bytes = bytes_of(&state);
-    apply(&mut state, Command::RaiseFormat { format: 5 });
+    upgrade(&mut state);
     register(&mut state, agent("0.5.0", Some(Capabilities::of_agent())));
 
     let checksum = xxhash_rust::xxh3::xxh3_64(&bytes);
@@ -152,7 +99,7 @@ fn a_restore_keeps_the_set_of_a_connected_agent() {
 #[test]
 fn a_proxy_keeps_its_set_until_it_sends_another() {
     let stored = |state: &State| state.proxies().get(&name()).unwrap().capabilities.clone();
-    let mut state = cluster(5);
+    let mut state = State::default();
     for change in [
         ProxyChange::Report(name(), Vec::new()),
         ProxyChange::SetCapabilities(name(), Some(Capabilities::of_proxy())),

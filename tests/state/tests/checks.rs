@@ -2,14 +2,14 @@
 
 use proptest::prelude::*;
 
-use super::golden::golden;
+use super::golden::{golden, pin_snapshot};
 use super::{bytes_of, run};
 use crate::checks::{StepChange, StepDecision};
 use crate::jobfile::{self, Format};
 use crate::model::checks::{CanaryReport, CheckVerdict, VersionFigures};
 use crate::model::deployment::DeploymentId;
 use crate::model::time::Millis;
-use crate::{Command, State, codec, snapshot};
+use crate::{Command, codec, snapshot};
 
 pub(super) fn submit(version: u32) -> Command {
     let text = format!(
@@ -55,15 +55,16 @@ pub(super) fn arb_change() -> impl Strategy<Value = Command> {
 
 #[test]
 fn a_running_check_is_kept_in_a_snapshot() {
-    let mut state = State::default();
-    let complete = Command::CompleteDeployment { deployment: DeploymentId(1) };
-    run(&mut state, [Command::RaiseFormat { format: 3 }, submit(1), complete, submit(2)]);
-    run(&mut state, [changes(2, 4)[0].clone(), changes(2, 5)[1].clone()]);
-    let bytes = bytes_of(&state);
-    golden("snapshot-checks-v1.bin", &bytes);
-    golden("commands-checks-v1.bin", &codec::to_bytes(&changes(2, 4)).unwrap());
-    let read = snapshot::read(&mut bytes.as_slice()).unwrap();
-    assert!(read.deployments().eq(state.deployments()));
-    let steps = read.deployment(DeploymentId(2)).unwrap().running_steps().unwrap();
-    assert!(steps.is_checking() && steps.report.is_some());
+    pin_snapshot("snapshot-checks-v1.bin", |mut state| {
+        let complete = Command::CompleteDeployment { deployment: DeploymentId(1) };
+        run(&mut state, [submit(1), complete, submit(2)]);
+        run(&mut state, [changes(2, 4)[0].clone(), changes(2, 5)[1].clone()]);
+        let bytes = bytes_of(&state);
+        golden("commands-checks-v1.bin", &codec::to_bytes(&changes(2, 4)).unwrap());
+        let read = snapshot::read(&mut bytes.as_slice()).unwrap();
+        assert!(read.deployments().eq(state.deployments()));
+        let steps = read.deployment(DeploymentId(2)).unwrap().running_steps().unwrap();
+        assert!(steps.is_checking() && steps.report.is_some());
+        bytes
+    });
 }

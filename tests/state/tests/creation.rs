@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{id, pools, run, service};
+use super::{id, pools, service};
 use crate::model::job::JobSpec;
 use crate::releases::{ReleaseChange, ReleaseSubmission};
 use crate::{Command, RejectedCode, Request, Stamp, State};
@@ -21,23 +21,19 @@ fn create(state: &mut State, key: &str, command: &Command) -> Result<(), Rejecte
 }
 
 #[test]
-fn the_second_creation_is_refused_from_format_5_and_a_retry_is_not() {
+fn the_second_creation_is_refused_and_a_retry_is_not() {
     let job = Command::SubmitJob { spec: service("web", 1), if_version: None };
     for command in [job, pools::changes(1).remove(0)] {
-        for (format, second) in [(4, Ok(())), (5, Err(RejectedCode::Conflict))] {
-            let mut state = State::default();
-            run(&mut state, [Command::RaiseFormat { format }]);
-            assert_eq!(create(&mut state, "first", &command), Ok(()));
-            assert_eq!(create(&mut state, "second", &command), second);
-            assert_eq!(create(&mut state, "first", &command), Ok(()));
-        }
+        let mut state = State::default();
+        assert_eq!(create(&mut state, "first", &command), Ok(()));
+        assert_eq!(create(&mut state, "second", &command), Err(RejectedCode::Conflict));
+        assert_eq!(create(&mut state, "first", &command), Ok(()));
     }
 }
 
 #[test]
 fn a_release_with_a_known_job_creates_none() {
     let mut state = State::default();
-    run(&mut state, [Command::RaiseFormat { format: 5 }]);
     let first = release(vec![service("a", 1), service("b", 1)]);
     assert_eq!(create(&mut state, "first", &first), Ok(()));
     let second = release(vec![service("c", 1), service("b", 2)]);

@@ -53,7 +53,6 @@ fn passthrough_redirects_and_udp_claim_their_routes() {
     };
     let mut state = State::default();
     let steps = [
-        (Command::RaiseFormat { format: 3 }, true),
         (job("a", "a", tls), true),
         (job("x", "a", path), false),
         (job("b", "b", path), true),
@@ -171,7 +170,6 @@ fn certificates_are_kept_with_what_went_wrong() {
     run(
         &mut next,
         [
-            Command::RaiseFormat { format: format::FORMAT },
             change(CertificateChange::Put(newer.clone())),
             Command::RestoreChunk { offset: 0, bytes: bytes.clone() },
             Command::RestoreCommit { length, checksum, keep_zk: false },
@@ -179,7 +177,6 @@ fn certificates_are_kept_with_what_went_wrong() {
     );
     assert_eq!(**next.certificates().all().next().unwrap(), newer);
     let restore = [
-        Command::RaiseFormat { format: format::FORMAT },
         change(CertificateChange::Put(other)),
         Command::RestoreChunk { offset: 0, bytes },
         Command::RestoreCommit { length, checksum, keep_zk: false },

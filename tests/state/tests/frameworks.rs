@@ -2,8 +2,8 @@
 
 use proptest::prelude::*;
 
-use super::golden::golden;
-use super::{bytes_of, id, register, report, run, service, spec};
+use super::golden::pin_snapshot;
+use super::{bytes_of, id, node_for, report, run, service, spec};
 use crate::frameworks::{FrameworkChange, LaunchRefusal, TaskLaunch};
 use crate::jobfile::{Format, read};
 use crate::limits::PROJECT_REMOVED_FRAMEWORKS_KEPT;
@@ -52,9 +52,9 @@ fn apply(state: &mut State, command: Command) -> Result<Reply, Rejected> {
 }
 
 /// The framework `f` with the task `t`, and its epoch.
-fn cluster() -> (State, u64) {
-    let mut state = State::default();
-    run(&mut state, [Command::RaiseFormat { format: 3 }, register("n1"), subscribe(Some("f"))]);
+fn cluster(mut state: State) -> (State, u64) {
+    let spec = node_for(&state, "n1");
+    run(&mut state, [Command::RegisterNode { spec }, subscribe(Some("f"))]);
     let epoch = state.frameworks().find("f").unwrap().epoch;
     assert_eq!(apply(&mut state, launch(epoch, "t")), Ok(Reply::Launched(vec![Ok(AllocId(1))])));
     (state, epoch)
@@ -62,7 +62,7 @@ fn cluster() -> (State, u64) {
 
 #[test]
 fn a_launch_of_an_earlier_subscription_is_refused() {
-    let (mut state, epoch) = cluster();
+    let (mut state, epoch) = cluster(State::default());
     apply(&mut state, subscribe(Some("f"))).unwrap();
     assert!(apply(&mut state, launch(epoch, "u")).is_err());
     assert!(
@@ -73,7 +73,7 @@ fn a_launch_of_an_earlier_subscription_is_refused() {
 
 #[test]
 fn a_task_and_its_id_are_kept_until_its_end_is_acknowledged() {
-    let (mut state, epoch) = cluster();
+    let (mut state, epoch) = cluster(State::default());
     let allocs = vec![AllocId(1)];
     let jobs = Vec::new();
     let expire = Command::CollectGarbage { allocs, jobs, replies_before: Timestamp(0) };
@@ -87,7 +87,7 @@ fn a_task_and_its_id_are_kept_until_its_end_is_acknowledged() {
 
 #[test]
 fn the_job_of_a_framework_can_only_be_stopped() {
-    let (mut state, _) = cluster();
+    let (mut state, _) = cluster(State::default());
     let job = id("my-batch");
     let submit = Command::SubmitJob { spec: service("my-batch", 1), if_version: None };
     for command in [submit, Command::RestartJob { job: job.clone() }] {
@@ -103,7 +103,7 @@ fn the_job_of_a_framework_can_only_be_stopped() {
 /// `f` stands for an ID that Mesos or another cluster has made.
 #[test]
 fn a_purged_framework_with_a_foreign_id_returns_as_a_new_one_without_its_tasks() {
-    let (mut state, epoch) = cluster();
+    let (mut state, epoch) = cluster(State::default());
     let job = id("my-batch");
     apply(&mut state, Command::StopJob { job: job.clone(), purge: true }).unwrap();
     assert!(apply(&mut state, subscribe(Some("f"))).is_err(), "its task is still stopping");
@@ -123,35 +123,37 @@ fn a_purged_framework_with_a_foreign_id_returns_as_a_new_one_without_its_tasks()
 
 #[test]
 fn a_restore_runs_no_task_again_and_ends_subscriptions() {
-    let (mut state, epoch) = cluster();
-    run(
-        &mut state,
-        [FrameworkChange::Disconnect { job: id("my-batch"), epoch, grace: Millis(5) }.into()],
-    );
-    let bytes = bytes_of(&state);
-    golden("snapshot-frameworks-v1.bin", &bytes);
-    assert_eq!(snapshot::read(&mut bytes.as_slice()).unwrap().frameworks(), state.frameworks());
+    pin_snapshot("snapshot-frameworks-v1.bin", |state| {
+        let (mut state, epoch) = cluster(state);
+        run(
+            &mut state,
+            [FrameworkChange::Disconnect { job: id("my-batch"), epoch, grace: Millis(5) }.into()],
+        );
+        let bytes = bytes_of(&state);
+        assert_eq!(snapshot::read(&mut bytes.as_slice()).unwrap().frameworks(), state.frameworks());
 
-    let length = bytes.len() as u64;
-    let checksum = xxhash_rust::xxh3::xxh3_64(&bytes);
-    run(
-        &mut state,
-        [
-            report("n1", 1, AllocStatus::Complete),
-            acknowledge(1),
-            Command::RestoreChunk { offset: 0, bytes },
-        ],
-    );
-    apply(&mut state, Command::RestoreCommit { length, checksum, keep_zk: false }).unwrap();
-    assert_eq!(state.alloc(AllocId(1)).unwrap().status, AllocStatus::Complete);
-    assert_eq!(state.frameworks().open_tasks(&id("my-batch")), 0);
-    assert_eq!(state.frameworks().find("f").unwrap().disconnected, None);
-    assert!(apply(&mut state, launch(epoch, "u")).is_err());
+        let length = bytes.len() as u64;
+        let checksum = xxhash_rust::xxh3::xxh3_64(&bytes);
+        run(
+            &mut state,
+            [
+                report("n1", 1, AllocStatus::Complete),
+                acknowledge(1),
+                Command::RestoreChunk { offset: 0, bytes: bytes.clone() },
+            ],
+        );
+        apply(&mut state, Command::RestoreCommit { length, checksum, keep_zk: false }).unwrap();
+        assert_eq!(state.alloc(AllocId(1)).unwrap().status, AllocStatus::Complete);
+        assert_eq!(state.frameworks().open_tasks(&id("my-batch")), 0);
+        assert_eq!(state.frameworks().find("f").unwrap().disconnected, None);
+        assert!(apply(&mut state, launch(epoch, "u")).is_err());
+        bytes
+    });
 }
 
 #[test]
 fn the_volumes_of_all_tasks_count_for_the_quota() {
-    let (mut state, epoch) = cluster();
+    let (mut state, epoch) = cluster(State::default());
     let edit = SettingsPatch { max: [(Measure::Volumes, Some(1))].into(), ..Default::default() };
     let change = ProjectChange::Set(edit.into());
     apply(&mut state, Command::ChangeProject { project: Default::default(), change }).unwrap();
@@ -167,7 +169,7 @@ fn the_volumes_of_all_tasks_count_for_the_quota() {
 
 #[test]
 fn a_project_keeps_only_its_last_removed_frameworks() {
-    let (mut state, _) = cluster();
+    let (mut state, _) = cluster(State::default());
     for _ in 0..PROJECT_REMOVED_FRAMEWORKS_KEPT + 3 {
         let Ok(Reply::Subscribed { job, epoch }) = apply(&mut state, subscribe(None)) else {
             panic!()

@@ -15,7 +15,7 @@ use crate::state::znodes::ZkImportStep;
 /// that is missing is written with `ORCH_UPDATE_GOLDEN=1`; one that exists is never replaced.
 #[test]
 fn the_bytes_of_log_and_snapshot_are_pinned() {
-    let mut state = State::default();
+    let mut state = State::before_log();
     let mut writer = codec::BatchWriter::new(Timestamp(1_700_000_000_000));
     let mut failed = report("n1", 1, AllocStatus::Failed);
     if let Command::ReportAllocs { reports, .. } = &mut failed {
@@ -23,13 +23,13 @@ fn the_bytes_of_log_and_snapshot_are_pinned() {
             container_id: Some("c1".into()),
             exit_code: Some(1),
             error: "exit 1".into(),
-            ..TaskState::default()
+            ..TaskState::before_log()
         };
         reports[0].tasks.insert("web".parse().unwrap(), task);
     }
     let commands = [
         Command::FoundCluster { cluster_id: 42 },
-        register("n1"),
+        register_old("n1"),
         Command::SubmitJob { spec: service("web", 2), if_version: Some(0) },
         place("web", 1, 0, "n1"),
         failed,
@@ -102,12 +102,12 @@ fn the_bytes_of_log_and_snapshot_are_pinned() {
 /// What came with the migration from Marathon: added to the format, never released before.
 #[test]
 fn the_bytes_of_an_adoption_are_pinned() {
-    let mut state = State::default();
+    let mut state = State::before_log();
     let mut writer = codec::BatchWriter::new(Timestamp(1_700_000_000_000));
     let mut spec = (*web_of("web", 2)).clone();
     spec.tasks[0].legacy_environment = Some(LegacyEnvironment::Marathon);
     let adoptions = vec![adoption("web", 1, "n1", "c0ffee")];
-    let commands = [register("n1"), Command::AdoptJob { spec: Arc::new(spec), adoptions }];
+    let commands = [register_old("n1"), Command::AdoptJob { spec: Arc::new(spec), adoptions }];
     for (i, command) in commands.into_iter().enumerate() {
         let request = Request::from(command);
         writer.push(&codec::encode_request(&request).unwrap());
@@ -124,9 +124,8 @@ fn the_bytes_of_an_adoption_are_pinned() {
     assert!(!kept.alloc(AllocId(1)).unwrap().grant.adopted.is_empty());
 }
 
-/// What came with format 2: options of tasks, and reservations beside limits.
 #[test]
-fn options_are_read_back_and_need_format_2() {
+fn options_are_read_back() {
     let mut spec = (*web_of("web", 2)).clone();
     let task = &mut spec.tasks[0];
     task.resources = ResourceRequest::default()
@@ -235,13 +234,12 @@ fn options_are_read_back_and_need_format_2() {
     }];
     spec.placement.with = vec![id("db")];
     let command = Command::SubmitJob { spec: Arc::new(spec), if_version: None };
-    assert_eq!(command.format(), 2);
     let bytes = codec::encode_request(&Request::from(command.clone())).unwrap();
     assert_eq!(codec::decode_request(&bytes).unwrap().command, command);
 }
 
 #[test]
-fn each_of_the_newer_parts_alone_needs_format_2() {
+fn each_optional_part_of_a_job_is_read_back() {
     let changes: [fn(&mut JobSpec); 12] = [
         |spec| spec.reschedule.factor = Some(1150),
         |spec| spec.placement.same = vec!["attr.zone".parse().unwrap()],
@@ -275,30 +273,15 @@ fn each_of_the_newer_parts_alone_needs_format_2() {
         let mut spec = (*web_of("web", 2)).clone();
         change(&mut spec);
         let command = Command::SubmitJob { spec: Arc::new(spec), if_version: None };
-        assert_eq!(command.format(), 2, "{i}");
         let bytes = codec::encode_request(&Request::from(command.clone())).unwrap();
         assert_eq!(codec::decode_request(&bytes).unwrap().command, command, "{i}");
     }
 }
 
-#[test]
-fn a_job_without_them_is_for_servers_of_every_release() {
-    let of = |reserved, limit| {
-        let mut spec = (*web_of("web", 2)).clone();
-        spec.tasks[0].resources = ResourceRequest::default().with_cpu(reserved, limit);
-        format::to_stored(spec, 1)
-    };
-    let format = |spec| Command::SubmitJob { spec: Arc::new(spec), if_version: None }.format();
-    // There, what is reserved is the limit too.
-    assert_eq!(of(Some(500), None).tasks[0].resources.cpu_milli, Some(500));
-    assert_eq!(format(of(Some(500), None)), 1);
-    assert_eq!(format(of(Some(500), Some(2000))), 2, "refused until all servers know it");
-}
-
 /// What came with ZooKeeper's tree: added to the format, never released before.
 #[test]
 fn the_bytes_of_zookeepers_tree_are_pinned() {
-    let mut state = State::default();
+    let mut state = State::before_log();
     let mut writer = codec::BatchWriter::new(Timestamp(1_700_000_000_000));
     for (i, command) in znodes::tests::one_of_each().into_iter().enumerate() {
         let request = Request::from(command);
@@ -333,7 +316,7 @@ fn the_bytes_of_a_comparison_that_corrects_are_pinned() {
 /// What came with format 2.
 #[test]
 fn the_bytes_of_a_request_in_parts_are_pinned() {
-    let mut state = State::default();
+    let mut state = State::before_log();
     let mut writer = codec::BatchWriter::new(Timestamp(1_700_000_000_000));
     let whole = codec::encode_request(&Command::FoundCluster { cluster_id: 7 }.into()).unwrap();
     let part =
@@ -348,7 +331,6 @@ fn the_bytes_of_a_request_in_parts_are_pinned() {
         part(11, 3, b"not whole yet"),
     ];
     for (i, command) in commands.into_iter().enumerate() {
-        assert!(command.format() == 2 || i == 0);
         let request = Request::from(command);
         writer.push(&codec::encode_request(&request).unwrap());
         let stamp = Stamp { index: i as u64 + 1, at: Timestamp(1_700_000_000_000 + i as u64) };
@@ -363,7 +345,7 @@ fn the_bytes_of_a_request_in_parts_are_pinned() {
 
 #[test]
 fn the_bytes_of_a_raised_format_are_pinned() {
-    let mut state = State::default();
+    let mut state = State::before_log();
     assert_eq!(state.format(), 1, "the first release's");
     let mut writer = codec::BatchWriter::new(Timestamp(1_700_000_000_000));
     for format in [3, 2] {
@@ -381,8 +363,7 @@ fn the_bytes_of_a_raised_format_are_pinned() {
 
 #[test]
 fn a_saved_state_that_a_server_of_the_cluster_may_not_know_is_refused() {
-    let mut newer = State::default();
-    run(&mut newer, [Command::RaiseFormat { format: 2 }]);
+    let newer = State::default();
     let restore = |bytes: Vec<u8>| {
         let length = bytes.len() as u64;
         let checksum = xxhash_rust::xxh3::xxh3_64(&bytes);
@@ -391,24 +372,27 @@ fn a_saved_state_that_a_server_of_the_cluster_may_not_know_is_refused() {
             Command::RestoreCommit { length, checksum, keep_zk: false },
         ]
     };
-    let mut state = State::default();
+    let mut state = of_format(format::FORMAT_MIN);
     run(&mut state, [Command::SubmitJob { spec: service("web", 1), if_version: None }]);
     let applied = run(&mut state, restore(bytes_of(&newer)));
     assert_eq!(codes(&applied), [None, Some(RejectedCode::Invalid)]);
-    assert!(state.job(&id("web")).is_some() && state.format() == 1, "nothing has changed");
+    assert!(
+        state.job(&id("web")).is_some() && state.format() == format::FORMAT_MIN,
+        "nothing has changed"
+    );
     // Once all of them know it, it comes, and so does an older one.
-    run(&mut state, [Command::RaiseFormat { format: 2 }]);
+    upgrade(&mut state);
     assert_eq!(codes(&run(&mut state, restore(bytes_of(&newer)))), [None, None]);
     assert!(state.job(&id("web")).is_none());
-    assert_eq!(codes(&run(&mut state, restore(bytes_of(&State::default())))), [None, None]);
-    assert_eq!(state.format(), 2, "it never falls");
+    assert_eq!(codes(&run(&mut state, restore(bytes_of(&State::before_log())))), [None, None]);
+    assert_eq!(state.format(), format::FORMAT, "it never falls");
 }
 
 /// What an earlier format's servers wrote is read by this one.
 #[test]
 fn the_bytes_of_earlier_formats_are_read() {
     let (at, requests) = codec::decode_batch(&read_golden("log-entry-v1.bin")).unwrap();
-    let mut state = State::default();
+    let mut state = State::before_log();
     for (i, request) in requests.iter().enumerate() {
         state.apply(Stamp { index: i as u64 + 1, at }, request);
     }
@@ -430,12 +414,19 @@ fn canary() -> Arc<JobSpec> {
     Arc::new(spec)
 }
 
-fn golden_path(name: &str) -> std::path::PathBuf {
+pub(super) fn golden_path(name: &str) -> std::path::PathBuf {
     std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden").join(name)
 }
 
 pub(super) fn read_golden(name: &str) -> Vec<u8> {
     std::fs::read(golden_path(name)).unwrap()
+}
+
+/// Plays a scenario at the newest format, and at format 3, where the snapshot that it returns is
+/// pinned.
+pub(crate) fn pin_snapshot(name: &str, scenario: impl Fn(State) -> Vec<u8>) {
+    scenario(of_format(format::FORMAT));
+    golden(name, &scenario(of_format(3)));
 }
 
 pub(crate) fn golden(name: &str, bytes: &[u8]) {

@@ -67,12 +67,6 @@ fn deploy(state: &mut State, command: Command) {
     apply(state, ends);
 }
 
-fn cluster() -> State {
-    let mut state = State::default();
-    apply(&mut state, [Command::RaiseFormat { format: format::FORMAT }]);
-    state
-}
-
 fn numbers(state: &State) -> Vec<u64> {
     state.releases().all().map(|release| release.id.number).collect()
 }
@@ -115,7 +109,7 @@ pub(super) fn arb_change() -> impl Strategy<Value = Command> {
 
 #[test]
 fn a_release_is_accepted_whole_or_not_at_all() {
-    let mut state = cluster();
+    let mut state = State::default();
     deploy(&mut state, submit(exposed("front")));
     let too_many = Vec::from_iter((0..=RELEASE_JOBS_MAX).map(|i| idle(&format!("j{i}"), "a")));
     let atomic = ReleaseSubmission {
@@ -142,7 +136,7 @@ fn a_release_is_accepted_whole_or_not_at_all() {
 
 #[test]
 fn each_project_with_a_change_gets_a_release() {
-    let mut state = cluster();
+    let mut state = State::default();
     let file = |command| release(&[idle("web", "a"), in_shop(&idle("web", command))], &[]);
     for command in ["a", "a", "b"] {
         deploy(&mut state, file(command));
@@ -162,21 +156,17 @@ fn each_project_with_a_change_gets_a_release() {
 
 #[test]
 fn single_jobs_write_nothing_of_releases() {
-    assert!(examples().iter().all(|command| command.format() == 5));
-    for format in [4, 5] {
-        let mut state = State::default();
-        apply(&mut state, [Command::RaiseFormat { format }]);
-        for command in [submit(exposed("web")), Command::RestartJob { job: id("web") }] {
-            deploy(&mut state, command);
-        }
-        let bytes = bytes_of(&state);
-        assert!(!bytes.windows(7).any(|word| word == b"Release" || word == b"standby"));
+    let mut state = State::default();
+    for command in [submit(exposed("web")), Command::RestartJob { job: id("web") }] {
+        deploy(&mut state, command);
     }
+    let bytes = bytes_of(&state);
+    assert!(!bytes.windows(7).any(|word| word == b"Release" || word == b"standby"));
 }
 
 #[test]
 fn old_releases_are_kept_only_for_their_jobs() {
-    let mut state = cluster();
+    let mut state = State::default();
     deploy(&mut state, release(&[idle("db", "a"), idle("web", "a")], &[]));
     for round in 0..RELEASES_KEPT + 5 {
         deploy(&mut state, both(&round.to_string()));
@@ -187,7 +177,7 @@ fn old_releases_are_kept_only_for_their_jobs() {
 
 #[test]
 fn an_undo_outlasts_many_restarts() {
-    let mut state = cluster();
+    let mut state = State::default();
     deploy(&mut state, both("a"));
     deploy(&mut state, both("b"));
     for _ in 0..2 * JOB_VERSIONS_KEPT {
@@ -201,7 +191,7 @@ fn an_undo_outlasts_many_restarts() {
 
 #[test]
 fn a_new_job_of_a_purged_name_is_not_undone() {
-    let mut state = cluster();
+    let mut state = State::default();
     deploy(&mut state, both("a"));
     deploy(&mut state, both("b"));
     let jobs = vec![id("web")];
@@ -220,7 +210,7 @@ fn a_new_job_of_a_purged_name_is_not_undone() {
 
 #[test]
 fn restores_and_recoveries_end_releases_and_use_no_number_again() {
-    let mut state = cluster();
+    let mut state = State::default();
     deploy(&mut state, submit(exposed("web")));
     apply(&mut state, [release(&[exposed("site")], &["web"])]);
     let saved = state.clone();
@@ -250,7 +240,7 @@ fn restores_and_recoveries_end_releases_and_use_no_number_again() {
 
 #[test]
 fn a_successor_keeps_its_place_behind_the_job_that_leaves() {
-    let mut state = cluster();
+    let mut state = State::default();
     deploy(&mut state, submit(exposed("web")));
     apply(&mut state, [release(&[exposed("site")], &["web"])]);
     assert!(standby(&state, "web") < standby(&state, "site"));

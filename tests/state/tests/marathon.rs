@@ -94,9 +94,9 @@ pub(super) fn arb_change() -> impl Strategy<Value = Command> {
     ]
 }
 
-fn raised() -> State {
+fn with_node() -> State {
     let mut state = State::default();
-    run(&mut state, [Command::RaiseFormat { format: format::FORMAT }, register("n1")]);
+    run(&mut state, [register("n1")]);
     state
 }
 
@@ -110,7 +110,7 @@ fn complete(deployment: u64) -> Command {
 
 #[test]
 fn a_plan_is_applied_wholly_or_not_and_goes_on_after_a_snapshot() {
-    let mut state = raised();
+    let mut state = with_node();
     let refused =
         [deploy(2, &[("a", 0, 0, &[])]), deploy(1, &[("a", 0, 0, &[]), ("b", 7, 0, &[])])];
     assert_eq!(codes(&run(&mut state, refused)), [Some(RejectedCode::Conflict); 2]);
@@ -125,7 +125,7 @@ fn a_plan_is_applied_wholly_or_not_and_goes_on_after_a_snapshot() {
 
 #[test]
 fn a_plan_that_scales_down_ends_when_the_chosen_replica_has() {
-    let mut state = raised();
+    let mut state = with_node();
     run(
         &mut state,
         [deploy(1, &[("a", 0, 2, &[])]), place("a", 1, 0, "n1"), place("a", 1, 1, "n1")],
@@ -150,9 +150,10 @@ fn a_task_of_type_mesos_gets_its_sandbox_without_a_restart() {
     };
     for fetch in ["", "fetch: 'http://h/a',"] {
         let new = read(&format!("{fetch} default_working_dir: {MESOS_SANDBOX}"));
-        let old = format::to_stored(new.clone(), 3);
+        let mut old = new.clone();
+        old.tasks[0].translate_for_format_3();
         assert_eq!(old.tasks[0].working_dir.is_some(), !fetch.is_empty());
-        assert!(new.needs_format_4() && !old.needs_format_4());
+        assert_ne!(old, new);
         assert!(old.runs_the_same_as(&new) && new.runs_the_same_as(&old));
     }
     assert!(!read("").runs_the_same_as(&read("default_working_dir: /srv")));
@@ -162,26 +163,21 @@ fn a_task_of_type_mesos_gets_its_sandbox_without_a_restart() {
 fn reserved_disk_is_limited_only_in_a_project_with_a_default() {
     use crate::model::project::SettingsPatch;
     use crate::model::quota::Measure;
-    let stored = |format: u32, default: Option<u64>| {
+    let stored = |default: Option<u64>| {
         let mut state = State::default();
         let edit =
             SettingsPatch { defaults: [(Measure::Disk, default)].into(), ..Default::default() };
         let change = crate::state::projects::ProjectChange::Set(edit.into());
         let set = Command::ChangeProject { project: ProjectName::default(), change };
-        assert_eq!(codes(&run(&mut state, [Command::RaiseFormat { format }, set])), [None, None]);
+        assert_eq!(codes(&run(&mut state, [set])), [None]);
         let mut spec = (*service("web", 1)).clone();
         spec.tasks[0].resources.disk_reserved = Some(200);
-        let spec = if format == 5 { spec } else { state.stored_job(spec) };
         let submit = Command::SubmitJob { spec: spec.into(), if_version: None };
-        assert!(submit.format() <= format);
         run(&mut state, [submit]);
         let own = &state.job(&id("web")).unwrap().spec().tasks[0].resources;
         (own.reserved().disk, own.disk)
     };
-    assert_eq!(stored(5, None), (200, None));
-    assert_eq!(stored(4, None), (0, None));
-    for format in [4, 5] {
-        assert_eq!(stored(format, Some(100)), (200, Some(200)));
-        assert_eq!(stored(format, Some(300)), (300, Some(300)));
-    }
+    assert_eq!(stored(None), (200, None));
+    assert_eq!(stored(Some(100)), (200, Some(200)));
+    assert_eq!(stored(Some(300)), (300, Some(300)));
 }

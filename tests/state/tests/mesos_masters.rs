@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use super::golden::golden;
+use super::golden::pin_snapshot;
 use super::{bytes_of, codes, run};
 use crate::jute::request::{CreateRequest, VersionRequest};
 use crate::jute::{Acl, Field as _, Op};
@@ -40,9 +40,8 @@ fn create(path: &str) -> Command {
     zk(Op::Create, request.to_bytes())
 }
 
-fn published() -> State {
-    let mut state = State::default();
-    run(&mut state, [Command::RaiseFormat { format: 3 }, publish("/mesos", 1)]);
+fn published(mut state: State) -> State {
+    run(&mut state, [publish("/mesos", 1)]);
     state
 }
 
@@ -52,7 +51,7 @@ fn names<'s>(state: &'s State, parent: &'s str) -> Vec<&'s str> {
 
 #[test]
 fn each_leader_replaces_the_znode_once() {
-    let mut state = published();
+    let mut state = published(State::default());
     run(&mut state, [publish("/mesos", 2), publish("/mesos", 2)]);
     assert_eq!(names(&state, "/mesos"), ["json.info_0000000001"]);
     run(&mut state, [publish("/a/b", 2)]);
@@ -63,7 +62,7 @@ fn each_leader_replaces_the_znode_once() {
 
 #[test]
 fn there_is_no_znode_beside_that_of_a_real_master() {
-    let mut state = published();
+    let mut state = published(State::default());
     let path = "/mesos/json.info_0000000001";
     run(&mut state, [create(path), create("/mesos/log_replicas"), publish("/mesos", 1)]);
     assert_eq!(names(&state, "/mesos"), ["json.info_0000000001", "log_replicas"]);
@@ -78,22 +77,24 @@ fn the_znode_does_not_prevent_a_migration_and_is_absent_during_it() {
         let step = ZkImportStep::Start { source: "zk:2181".into(), live: true, again: false };
         Command::ImportZk { name: "m".into(), step: Box::new(step) }
     };
-    let used = run(&mut published(), [create("/mesos/other"), start()]);
+    let used = run(&mut published(State::default()), [create("/mesos/other"), start()]);
     assert_eq!(codes(&used), [None, Some(RejectedCode::Conflict)]);
-    let mut state = published();
+    let mut state = published(State::default());
     assert_eq!(codes(&run(&mut state, [start(), publish("/mesos", 2)])), [None, None]);
     assert!(names(&state, "/mesos").is_empty());
 }
 
 #[test]
 fn a_restore_keeps_the_current_addresses() {
-    let mut state = published();
-    run(&mut state, [address(Some(1))]);
-    let bytes = bytes_of(&state);
-    golden("snapshot-mesos-masters-v1.bin", &bytes);
-    let mut read = snapshot::read(&mut bytes.as_slice()).unwrap();
-    assert_eq!(bytes_of(&read), bytes);
-    run(&mut state, [address(Some(2))]);
-    testing::merge_tables(&mut read, &state, false);
-    assert_eq!(read.mesos_addresses(), state.mesos_addresses());
+    pin_snapshot("snapshot-mesos-masters-v1.bin", |state| {
+        let mut state = published(state);
+        run(&mut state, [address(Some(1))]);
+        let bytes = bytes_of(&state);
+        let mut read = snapshot::read(&mut bytes.as_slice()).unwrap();
+        assert_eq!(bytes_of(&read), bytes);
+        run(&mut state, [address(Some(2))]);
+        testing::merge_tables(&mut read, &state, false);
+        assert_eq!(read.mesos_addresses(), state.mesos_addresses());
+        bytes
+    });
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use proptest::prelude::*;
 
 use super::golden::golden;
-use super::{alerts, bytes_of, id, place, register, report, run, service};
+use super::{alerts, bytes_of, id, place, register_old, report, run, service};
 use crate::alerts::AlertChange;
 use crate::limits::{ALERTS_MAX, PROJECT_RECEIVERS_MAX};
 use crate::model::alert::{Alert, AlertId, Rule, RuleFile, RuleGroup};
@@ -106,7 +106,7 @@ fn resize(if_version: u64) -> Command {
 pub(super) fn commands() -> Vec<Command> {
     let mut all = vec![
         Command::RaiseFormat { format: 3 },
-        register("n0"),
+        register_old("n0"),
         Command::SubmitJob { spec: service("j0", 1), if_version: None },
         place("j0", 1, 0, "n0"),
         report_exits(1, 5),
@@ -132,7 +132,7 @@ pub(super) fn arb_change() -> impl Strategy<Value = Command> {
 fn the_bytes_of_monitoring_are_pinned() {
     let traced = |command: Command| Request { trace: Some(SPAN), ..Request::from(command) };
     let requests: Vec<_> = commands().into_iter().map(traced).collect();
-    let mut state = State::default();
+    let mut state = State::before_log();
     let at = Timestamp(1000);
     let mut writer = codec::BatchWriter::new(at);
     for (request, index) in requests.iter().zip(1..) {
@@ -172,7 +172,7 @@ fn fire(state: &mut State, name: &str, rule: u64, count: u64) {
 
 #[test]
 fn many_alerts_end_in_several_entries_and_before_their_project() {
-    let mut full = testing::with_format(3);
+    let mut full = State::default();
     let put = |number| NotificationChange::PutReceiver(receiver(None, &format!("r{number}")));
     run(&mut full, (0..PROJECT_RECEIVERS_MAX).map(put).map(Command::from));
     fire(&mut full, "rules", 1, ALERTS_MAX as u64);
@@ -191,7 +191,7 @@ fn many_alerts_end_in_several_entries_and_before_their_project() {
 
 #[test]
 fn a_restored_project_has_only_the_saved_rules_and_their_alerts() {
-    let mut state = testing::with_format(3);
+    let mut state = State::default();
     let ops = receiver(Some(shop()), "ops");
     run(&mut state, [Command::from(NotificationChange::PutReceiver(ops.clone()))]);
     fire(&mut state, "kept", 1, 1);

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 
-use super::golden::golden;
-use super::{bytes_of, register, run};
+use super::golden::pin_snapshot;
+use super::{bytes_of, node_for, run};
 use crate::jobfile::{self, Format};
 use crate::limits::{NODE_ADDRESSES_MAX, NODE_COMMAND_ADDRESSES_MAX};
 use crate::model::cluster_network::Tunnel;
@@ -81,10 +81,13 @@ pub(super) fn arb_change() -> impl Strategy<Value = Command> {
 }
 
 fn with_nodes(count: u8) -> State {
-    let mut state = State::default();
-    run(&mut state, [Command::RaiseFormat { format: 3 }]);
+    add_nodes(State::default(), count)
+}
+
+fn add_nodes(mut state: State, count: u8) -> State {
     for number in 1..=count {
-        run(&mut state, [register(node(number).as_str())]);
+        let spec = node_for(&state, node(number).as_str());
+        run(&mut state, [Command::RegisterNode { spec }]);
         run(&mut state, changes(number, number).into_iter().take(3));
     }
     state
@@ -118,17 +121,19 @@ fn a_running_container_is_not_adopted_into_a_network() {
 
 #[test]
 fn a_restore_keeps_newer_keys_and_leases() {
-    let mut state = with_nodes(1);
-    run(&mut state, [Command::SubmitJob { spec: member().into(), if_version: None }]);
-    testing::lease(&mut state, &member(), &node(1), AllocId(7));
-    let bytes = bytes_of(&state);
-    golden("snapshot-networks-v1.bin", &bytes);
-    let mut read = snapshot::read(&mut bytes.as_slice()).unwrap();
-    run(&mut state, changes(1, 9));
-    testing::lease(&mut state, &member(), &node(1), AllocId(8));
-    testing::lease(&mut state, &member(), &node(2), AllocId(9));
-    testing::merge_tables(&mut read, &state, false);
-    assert!(read.networks().hosts().iter().eq(state.networks().hosts()));
+    pin_snapshot("snapshot-networks-v1.bin", |state| {
+        let mut state = add_nodes(state, 1);
+        run(&mut state, [Command::SubmitJob { spec: member().into(), if_version: None }]);
+        testing::lease(&mut state, &member(), &node(1), AllocId(7));
+        let bytes = bytes_of(&state);
+        let mut read = snapshot::read(&mut bytes.as_slice()).unwrap();
+        run(&mut state, changes(1, 9));
+        testing::lease(&mut state, &member(), &node(1), AllocId(8));
+        testing::lease(&mut state, &member(), &node(2), AllocId(9));
+        testing::merge_tables(&mut read, &state, false);
+        assert!(read.networks().hosts().iter().eq(state.networks().hosts()));
+        bytes
+    });
 }
 
 #[test]
@@ -139,7 +144,6 @@ fn commands_are_limited_and_keep_their_addresses_until_they_end() {
     };
     let most = NODE_COMMAND_ADDRESSES_MAX;
     let mut state = with_nodes(1);
-    run(&mut state, [Command::RaiseFormat { format: 5 }]);
     let mut read = snapshot::read(&mut bytes_of(&state).as_slice()).unwrap();
     run(&mut state, (0..=most as u64).map(|id| command_changes(1, id).remove(0)));
     assert_eq!(counts(&state), (most, most));
@@ -160,7 +164,7 @@ fn services_share_no_block_with_a_node_and_keep_their_addresses_in_a_restore() {
     let mut full = with_nodes(4);
     let mut state = with_nodes(3);
     for state in [&mut full, &mut state] {
-        run(state, [Command::RaiseFormat { format: 4 }, assign(1, 7), assign(2, 7), assign(3, 9)]);
+        run(state, [assign(1, 7), assign(2, 7), assign(3, 9)]);
     }
     assert_eq!((services(&full), services(&state)), (vec![], vec![7, 9]));
     assert!(state.networks().shortage(&node(4)).is_some());
@@ -172,7 +176,7 @@ fn services_share_no_block_with_a_node_and_keep_their_addresses_in_a_restore() {
     assert_eq!(services(&read), [8, 9]);
 
     let assign = |replica, last| replica_changes(1, replica, last).remove(0);
-    run(&mut state, [Command::RaiseFormat { format: 5 }, assign(1, 8), assign(2, 4), assign(2, 5)]);
+    run(&mut state, [assign(1, 8), assign(2, 4), assign(2, 5)]);
     let mut read = snapshot::read(&mut bytes_of(&state).as_slice()).unwrap();
     assert_eq!(services(&read), [8, 4]);
     run(&mut state, [assign(1, 6)]);

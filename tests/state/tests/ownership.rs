@@ -33,9 +33,12 @@ fn found() -> Command {
 }
 
 /// A state with the projects bank, blog, and shop, which has a maximum.
-fn cluster(format: u32, secure: bool) -> State {
-    let mut state = State::default();
-    run(&mut state, [Command::RaiseFormat { format }].into_iter().chain(secure.then(found)));
+fn cluster(secure: bool) -> State {
+    with_projects(State::default(), secure)
+}
+
+fn with_projects(mut state: State, secure: bool) -> State {
+    run(&mut state, secure.then(found));
     for project in ["bank", "blog", "shop"] {
         let max = (project == "shop").then_some((Measure::Memory, Some(MAX))).into_iter().collect();
         let edit = Box::new(SettingsPatch { max, ..SettingsPatch::default() });
@@ -116,7 +119,7 @@ fn names_of_two_projects_do_not_overlap() {
         ("path: /bank", "path: /banks", false),
         ("path: /bank/a", "path: /bank/b", false),
     ] {
-        let mut state = cluster(3, true);
+        let mut state = cluster(true);
         ok(&mut state, submit("bank/web", &expose(first)));
         // In one project they may.
         ok(&mut state.clone(), submit("bank/more", &expose(second)));
@@ -128,7 +131,7 @@ fn names_of_two_projects_do_not_overlap() {
         } else {
             ok(&mut state, submit("shop/web", &expose(second)))
         }
-        let mut open = cluster(3, false);
+        let mut open = cluster(false);
         ok(&mut open, submit("bank/web", &expose(first)));
         ok(&mut open, submit("shop/web", &expose(second)));
     }
@@ -136,7 +139,7 @@ fn names_of_two_projects_do_not_overlap() {
 
 #[test]
 fn volumes_and_networks_belong_to_the_project_that_made_them() {
-    let mut state = cluster(3, true);
+    let mut state = cluster(true);
     let own = "volumes: ['data:/d'], networks: { back: {}, front: { name: edge } }";
     ok(&mut state, submit("bank/db", own));
     for keys in [
@@ -166,8 +169,8 @@ fn volumes_and_networks_belong_to_the_project_that_made_them() {
     let applied = run(&mut state, [Command::SubmitJob { spec, if_version: None }]);
     assert_eq!(applied[0].reply, Ok(Reply::Job { version: 1, changed: false }));
     assert_eq!(labelled(&state, "bank/db"), [""; 0]);
-    let old = crate::model::node::NodeSpec { version: "0.1.0".into(), ..Node::example("n1").spec };
-    ok(&mut state, Command::RegisterNode { spec: old });
+    // The record of a node can be that of an agent that sets no labels.
+    ok(&mut state, register_old("n1"));
     ok(&mut state, submit("blog/db", "volumes: ['posts:/d']"));
     assert_eq!(labelled(&state, "blog/db"), [""; 0]);
 
@@ -190,7 +193,7 @@ fn volumes_and_networks_belong_to_the_project_that_made_them() {
 
 #[test]
 fn a_name_is_shared_on_purpose_and_not_taken_from_a_job() {
-    let mut state = cluster(3, true);
+    let mut state = cluster(true);
     let apps = |action| name("bank", NameKind::Host, "*.apps.example", action);
     let shop = || submit("shop/web", &expose("host: shop.apps.example"));
     refused(&mut state, apps(NameAction::Share(SharedWith::All)), "orch project claim bank --host");
@@ -214,7 +217,7 @@ fn a_name_is_shared_on_purpose_and_not_taken_from_a_job() {
     ok(&mut state, host("shop", NameAction::Share(with("blog"))));
     ok(&mut state, submit("blog/web", &expose("host: shop.apps.example, path: /a")));
     refused(&mut state, host("shop", NameAction::Unshare(with("blog"))), "job blog/web uses");
-    refused(&mut cluster(3, false), apps(NameAction::Claim), "without tokens");
+    refused(&mut cluster(false), apps(NameAction::Claim), "without tokens");
 }
 
 #[test]
@@ -224,7 +227,7 @@ fn a_share_does_not_reach_beyond_its_name() {
         (NameKind::Path, "/bank/a", "/bank"),
         (NameKind::Path, "/bank", "/bank*"),
     ] {
-        let mut state = cluster(3, true);
+        let mut state = cluster(true);
         let shop = || submit("shop/web", &expose(&format!("{kind}: '{wider}'")));
         let claim = || name("shop", kind, wider, NameAction::Claim);
         ok(&mut state, name("bank", kind, own, NameAction::Claim));
@@ -238,7 +241,7 @@ fn a_share_does_not_reach_beyond_its_name() {
 
 #[test]
 fn no_way_back_brings_a_name_that_another_project_has_by_now() {
-    let mut state = cluster(3, true);
+    let mut state = cluster(true);
     ok(&mut state, submit("shop/web", &expose("host: a.example")));
     ok(&mut state, submit("shop/old", &expose("host: a.example, path: /old")));
     let saved = state.of_project(&"shop".parse().unwrap()).unwrap();
@@ -264,31 +267,27 @@ fn no_way_back_brings_a_name_that_another_project_has_by_now() {
 }
 
 #[test]
-fn a_compose_service_reserves_nothing_unless_a_quota_or_an_older_server_counts() {
-    let stored = |format, name: &str, keys: &str| {
-        let mut state = cluster(format, true);
+fn a_compose_service_reserves_nothing_unless_a_quota_counts() {
+    let stored = |name: &str, keys: &str| {
+        let mut state = cluster(true);
         let spec = job(name, &format!("legacy_environment: compose, {keys}"));
-        let spec = crate::state::format::to_stored(spec, format).into();
-        let command = Command::SubmitJob { spec, if_version: None };
-        assert!(command.format() <= format);
-        ok(&mut state, command);
+        ok(&mut state, Command::SubmitJob { spec: spec.into(), if_version: None });
         let spec = state.job(&id(name)).unwrap().spec();
         assert_eq!(state.powers(spec), []);
         let reserved = spec.reserved();
         let task = &spec.tasks[0];
         (reserved.cpu_milli, reserved.memory >> 20, task.resources.memory, task.options.cpu_shares)
     };
-    assert_eq!(stored(3, "blog/web", ""), (0, 0, None, Some(1024)));
-    assert_eq!(stored(2, "blog/web", ""), (100, 64, None, None));
-    assert_eq!(stored(3, "shop/web", ""), (100, 64, Some(MAX), None));
+    assert_eq!(stored("blog/web", ""), (0, 0, None, Some(1024)));
+    assert_eq!(stored("shop/web", ""), (100, 64, Some(MAX), None));
     let soft = "resources: { memory: 32Mi }, limits: { memory: unlimited }";
-    assert_eq!(stored(3, "shop/web", soft), (100, 32, Some(MAX), None));
+    assert_eq!(stored("shop/web", soft), (100, 32, Some(MAX), None));
 }
 
 #[test]
 fn a_container_that_names_no_memory_is_limited_to_the_maximum() {
     let limit = |secure, keys| {
-        let mut state = cluster(3, secure);
+        let mut state = cluster(secure);
         ok(&mut state, submit("shop/web", keys));
         let spec = state.job(&id("shop/web")).unwrap().spec();
         assert_eq!(spec.reserved().memory, 64 << 20);
@@ -302,7 +301,7 @@ fn a_container_that_names_no_memory_is_limited_to_the_maximum() {
 
 #[test]
 fn a_marathon_id_counts_for_the_project_that_had_it_first() {
-    let mut state = cluster(3, true);
+    let mut state = cluster(true);
     ok(&mut state, submit("bank/web", "labels: { marathon.id: /a/b }"));
     ok(&mut state, submit("bank/db", ""));
     for (app, counts) in [("/a/b", false), ("/b.A", false), ("/bank/db", false), ("/c", true)] {
@@ -325,22 +324,9 @@ fn restore_shop(state: &mut State, saved: &State) {
 }
 
 #[test]
-fn own_ids_need_format_5_and_are_not_written_without_it() {
-    assert_eq!([true, false].map(|is_on| own_ids("shop", is_on).format()), [5, 5]);
-    assert_eq!([true, false].map(|is_own| create_group(1, "shop", is_own).format()), [5, 2]);
-    let is_written = |state: &State| String::from_utf8_lossy(&bytes_of(state)).contains("own_ids");
-    let mut state = cluster(4, true);
-    ok(&mut state, create_group(1, "shop", false));
-    assert!(!is_written(&state));
-    ok(&mut state, Command::RaiseFormat { format: 5 });
-    ok(&mut state, own_ids("shop", true));
-    assert!(is_written(&state));
-}
-
-#[test]
 fn a_project_with_own_ids_never_takes_the_id_of_another() {
     for secure in [true, false] {
-        let mut state = cluster(5, secure);
+        let mut state = cluster(secure);
         let shared = |state: &State| {
             ["bank/web", "shop/web"]
                 .map(|job| state.shared_app_id(&id(job), state.job(&id(job)).unwrap()).is_some())
@@ -368,7 +354,7 @@ fn groups_follow_a_project_with_own_ids() {
         let groups = [None, Some(&shop)].map(|scope| state.marathon().group(scope, "/g"));
         groups.map(|group| group.map(|one| one.project.to_string()).unwrap_or_default())
     };
-    let mut state = cluster(5, true);
+    let mut state = cluster(true);
     let outdated = run(&mut state, [create_group(1, "shop", true)]);
     assert_eq!(codes(&outdated), [Some(RejectedCode::Conflict)]);
     ok(&mut state, create_group(1, "shop", false));
@@ -390,7 +376,7 @@ fn a_job_of_another_project_does_not_delay_a_stop() {
     for (secure, project, delays) in
         [(true, "shop", false), (true, "bank", true), (false, "shop", true)]
     {
-        let mut state = cluster(3, secure);
+        let mut state = cluster(secure);
         let web = format!("{project}/web");
         let mut spec = job(&web, "depends_on: [bank/db]");
         spec.tasks[0].ports.clear();
@@ -411,7 +397,7 @@ fn jobs_keep_what_they_had_when_projects_were_separated() {
     let powers = "logging: { driver: syslog }, cpu_shares: 2048, cap_add: [CHOWN]";
     let had = format!("{powers}, {}", shared("path: /shop"));
     let before = |format, secure| {
-        let mut state = cluster(format, secure);
+        let mut state = with_projects(of_format(format), secure);
         ok(&mut state, submit("bank/web", &shared("path: /")));
         ok(&mut state, submit("shop/web", &had));
         ok(
@@ -422,10 +408,10 @@ fn jobs_keep_what_they_had_when_projects_were_separated() {
         state
     };
     let mut upgraded = before(2, true);
-    let mut secured = before(3, false);
-    ok(&mut upgraded, Command::RaiseFormat { format: 3 });
+    let mut secured = before(format::FORMAT, false);
+    upgrade(&mut upgraded);
     ok(&mut secured, found());
-    let mut restored = cluster(3, true);
+    let mut restored = cluster(true);
     let command = restore(&mut restored, &before(2, true));
     ok(&mut restored, command);
 
@@ -465,7 +451,7 @@ fn jobs_keep_what_they_had_when_projects_were_separated() {
 #[test]
 fn a_step_sets_nothing_that_needs_a_permission() {
     let failure = |job: &str, set: &str| {
-        let mut state = cluster(3, true);
+        let mut state = cluster(true);
         ok(&mut state, submit("shop/web", job));
         let text = format!(
             "{{ job: w, project: shop, steps: {{ a: {{ job: web, set: {{ {set} }} }} }} }}"
@@ -492,7 +478,7 @@ fn forward_to(url: &str) -> String {
 
 #[test]
 fn auth_forward_calls_another_project_s_job_only_if_it_is_shared() {
-    let mut state = cluster(4, true);
+    let mut state = cluster(true);
     let urls = [
         "http://sso.bank.orch/verify",
         "http://ann@SSO.Bank.orch:8080",
@@ -503,10 +489,9 @@ fn auth_forward_calls_another_project_s_job_only_if_it_is_shared() {
     for url in urls {
         refused(&mut state, submit("blog/web", &forward_to(url)), remedy);
         ok(&mut state.clone(), submit("bank/web", &forward_to(url)));
-        ok(&mut cluster(4, false), submit("blog/web", &forward_to(url)));
+        ok(&mut cluster(false), submit("blog/web", &forward_to(url)));
     }
     let share = |owner| name(owner, NameKind::Job, "bank/sso", NameAction::Share(with("blog")));
-    assert_eq!(share("bank").format(), 4);
     refused(&mut state, share("shop"), "belongs to project bank");
     ok(&mut state, share("bank"));
     ok(&mut state, submit("blog/web", &forward_to(urls[0])));
@@ -525,18 +510,18 @@ fn auth_forward_calls_another_project_s_job_only_if_it_is_shared() {
 fn a_route_keeps_the_job_that_it_called_before_format_4() {
     let had = forward_to("http://sso.bank.orch/verify");
     let before = |format, secure| {
-        let mut state = cluster(format, secure);
+        let mut state = with_projects(of_format(format), secure);
         ok(&mut state, submit("blog/web", &had));
         state
     };
     let mut upgraded = before(3, true);
-    let mut secured = before(4, false);
+    let mut secured = before(format::FORMAT, false);
     assert!(upgraded.exceptions(&id("blog/web")).is_none());
-    ok(&mut upgraded, Command::RaiseFormat { format: 4 });
+    upgrade(&mut upgraded);
     ok(&mut secured, found());
     let saved = before(3, true);
     let restored = [saved.of_project(&"blog".parse().unwrap()).unwrap(), saved].map(|saved| {
-        let mut state = cluster(4, true);
+        let mut state = cluster(true);
         let command = restore(&mut state, &saved);
         ok(&mut state, command);
         state

@@ -2,10 +2,9 @@
 
 use proptest::prelude::*;
 
-use super::golden::golden;
-use super::{bytes_of, id, run};
+use super::golden::pin_snapshot;
+use super::{bytes_of, id, node_for, run};
 use crate::jobfile::{self, Format};
-use crate::model::node::Node;
 use crate::{Command, Placement, Placements, State, snapshot};
 
 fn submit(keys: &str) -> Command {
@@ -20,11 +19,9 @@ pub(super) fn arb_change() -> impl Strategy<Value = Command> {
     })
 }
 
-fn cluster() -> State {
-    let mut state = State::default();
-    run(&mut state, [Command::RaiseFormat { format: 3 }]);
+fn cluster(mut state: State) -> State {
     for (name, zone) in [("n1", "a"), ("n2", "a"), ("n3", "b")] {
-        let mut spec = Node::example(name).spec;
+        let mut spec = node_for(&state, name);
         spec.resources.gpu = 2;
         spec.attributes.extend([("zone".into(), zone.into()), ("gpu.model".into(), "T4".into())]);
         run(&mut state, [Command::RegisterNode { spec }]);
@@ -62,22 +59,24 @@ fn place(state: &mut State, rows: &[(&str, u32, &str, Option<u32>)]) -> usize {
 
 #[test]
 fn a_gang_with_a_missing_or_refused_row_is_not_placed() {
-    let mut state = cluster();
-    let first = ("train", 0, "n1", Some(0));
-    assert_eq!(place(&mut state, &[first]), 0);
-    for (device, placed) in [(0, 0), (2, 0), (1, 2)] {
-        assert_eq!(place(&mut state, &[first, ("train", 1, "n1", Some(device))]), placed);
-    }
-    let bytes = bytes_of(&state);
-    golden("snapshot-placement-rules-v1.bin", &bytes);
-    let read = snapshot::read(&mut bytes.as_slice()).unwrap();
-    assert_eq!(read.node_use(&"n1".parse().unwrap()).gpus.used(1), 600);
-    assert_eq!(read.avoid_rules(&id("db")).count(), 1);
+    pin_snapshot("snapshot-placement-rules-v1.bin", |state| {
+        let mut state = cluster(state);
+        let first = ("train", 0, "n1", Some(0));
+        assert_eq!(place(&mut state, &[first]), 0);
+        for (device, placed) in [(0, 0), (2, 0), (1, 2)] {
+            assert_eq!(place(&mut state, &[first, ("train", 1, "n1", Some(device))]), placed);
+        }
+        let bytes = bytes_of(&state);
+        let read = snapshot::read(&mut bytes.as_slice()).unwrap();
+        assert_eq!(read.node_use(&"n1".parse().unwrap()).gpus.used(1), 600);
+        assert_eq!(read.avoid_rules(&id("db")).count(), 1);
+        bytes
+    });
 }
 
 #[test]
 fn avoid_holds_within_a_command_and_ends_with_its_rule() {
-    let mut state = cluster();
+    let mut state = cluster(State::default());
     let rows = [("web", 0, "n1"), ("db", 0, "n2"), ("db", 1, "n3"), ("web", 1, "n3")];
     assert_eq!(place(&mut state, &rows.map(|(job, index, node)| (job, index, node, None))), 2);
     run(&mut state, [submit("job: web, replicas: 2")]);

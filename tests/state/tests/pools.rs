@@ -2,14 +2,13 @@
 
 use proptest::prelude::*;
 
-use super::golden::golden;
-use super::{bytes_of, id, run};
+use super::golden::pin_snapshot;
+use super::{bytes_of, id, node_for, run};
 use crate::model::name::PoolName;
-use crate::model::node::Node;
 use crate::model::pool::{PoolEvent, PoolProvider, PoolSpec, ProviderRequest};
 use crate::pools::{PoolChange, PoolDecision};
 use crate::testing;
-use crate::{Command, State, snapshot};
+use crate::{Command, snapshot};
 
 /// Puts a pool, decides to stop `n1`, records two calls, and removes the pool.
 pub(super) fn changes(if_index: u64) -> Vec<Command> {
@@ -36,21 +35,22 @@ pub(super) fn arb_change() -> impl Strategy<Value = Command> {
 
 #[test]
 fn only_a_drained_node_is_stopped_and_not_by_another_cluster() {
-    let mut state = State::default();
-    let spec = Node::example("n1").spec;
-    let drain = Command::DrainNode { node: spec.name.clone(), deadline: None };
-    run(&mut state, [Command::RaiseFormat { format: 3 }, Command::RegisterNode { spec }]);
-    let [put, stop, failure, ..] = <[Command; 5]>::try_from(changes(3)).unwrap();
-    let applied = run(&mut state, [put, stop.clone(), drain, stop.clone(), stop, failure]);
-    let done: Vec<_> = applied.iter().map(|one| one.reply.is_ok()).collect();
-    assert_eq!(done, [true, false, true, true, false, true]);
+    pin_snapshot("snapshot-pools-v1.bin", |mut state| {
+        let spec = node_for(&state, "n1");
+        let drain = Command::DrainNode { node: spec.name.clone(), deadline: None };
+        run(&mut state, [Command::RegisterNode { spec }]);
+        let [put, stop, failure, ..] = <[Command; 5]>::try_from(changes(3)).unwrap();
+        let applied = run(&mut state, [put, stop.clone(), drain, stop.clone(), stop, failure]);
+        let done: Vec<_> = applied.iter().map(|one| one.reply.is_ok()).collect();
+        assert_eq!(done, [true, false, true, true, false, true]);
 
-    let bytes = bytes_of(&state);
-    golden("snapshot-pools-v1.bin", &bytes);
-    let mut read = snapshot::read(&mut bytes.as_slice()).unwrap();
-    assert!(read.pools().all().eq(state.pools().all()));
-    for is_other in [false, true] {
-        testing::merge_tables(&mut read, &state, is_other);
-        assert_ne!(read.pools().all().any(|pool| pool.is_call_pending()), is_other);
-    }
+        let bytes = bytes_of(&state);
+        let mut read = snapshot::read(&mut bytes.as_slice()).unwrap();
+        assert!(read.pools().all().eq(state.pools().all()));
+        for is_other in [false, true] {
+            testing::merge_tables(&mut read, &state, is_other);
+            assert_ne!(read.pools().all().any(|pool| pool.is_call_pending()), is_other);
+        }
+        bytes
+    });
 }

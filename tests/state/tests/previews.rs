@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use super::golden::golden;
+use super::golden::pin_snapshot;
 use super::{bytes_of, run};
 use crate::budgets::AccountId;
 use crate::limits::COPIED_VARIABLES_MAX;
@@ -42,19 +42,19 @@ pub(super) fn arb_change() -> impl Strategy<Value = Command> {
 
 #[test]
 fn a_preview_that_is_restored_after_its_end_is_an_ordinary_project() {
-    let mut state = State::default();
-    run(&mut state, [Command::RaiseFormat { format: 3 }]);
-    assert!(run(&mut state, changes(2)).iter().all(|one| one.reply.is_ok()));
-    let bytes = bytes_of(&state);
-    golden("snapshot-previews-v1.bin", &bytes);
-    let mut read = snapshot::read(&mut bytes.as_slice()).unwrap();
-    assert!(read.sources().all().eq(state.sources().all()));
-    let (own, _) = state.preview(&parent(), "pr/1").unwrap();
-    for exists in [true, false] {
-        testing::restore_project_rows(&mut read, &own.project, &state);
-        assert_eq!(read.sources().get(&own).is_some(), exists);
-        testing::remove_project_rows(&mut read, &own.project);
-    }
+    pin_snapshot("snapshot-previews-v1.bin", |mut state| {
+        assert!(run(&mut state, changes(2)).iter().all(|one| one.reply.is_ok()));
+        let bytes = bytes_of(&state);
+        let mut read = snapshot::read(&mut bytes.as_slice()).unwrap();
+        assert!(read.sources().all().eq(state.sources().all()));
+        let (own, _) = state.preview(&parent(), "pr/1").unwrap();
+        for exists in [true, false] {
+            testing::restore_project_rows(&mut read, &own.project, &state);
+            assert_eq!(read.sources().get(&own).is_some(), exists);
+            testing::remove_project_rows(&mut read, &own.project);
+        }
+        bytes
+    });
 }
 
 #[test]
@@ -62,7 +62,6 @@ fn a_template_is_copied_whole_or_not_at_all() {
     for (count, copied) in [(3, 3), (COPIED_VARIABLES_MAX + 1, 0)] {
         let mut state = State::default();
         let name = "copy".parse().unwrap();
-        run(&mut state, [Command::RaiseFormat { format: 3 }]);
         let put = |number: usize| Command::PutVariable {
             project: parent().project,
             path: format!("k{number}").parse().unwrap(),

@@ -75,7 +75,7 @@ fn scan(allowed: bool) -> [Command; 2] {
 
 fn cluster() -> State {
     let mut state = State::default();
-    done(&mut state, [Command::RaiseFormat { format: 2 }, register("n1")]);
+    done(&mut state, [register("n1")]);
     state
 }
 
@@ -103,13 +103,10 @@ fn placed(state: &mut State, job: &str, index: u32) -> bool {
 
 #[test]
 fn the_projects_of_the_first_release_are_made_by_the_upgrade() {
-    let mut state = State::default();
-    done(&mut state, [register("n1"), web("shop"), place("shop/web", 1, 0, "n1")]);
-    assert_eq!(state.projects().all().len(), 0, "older servers would not know them");
-    for command in [create("lab", SettingsPatch::default()), policy(None, true)] {
-        assert_eq!(command.format(), 2);
-    }
-    done(&mut state, [Command::RaiseFormat { format: 2 }]);
+    let mut state = State::before_log();
+    done(&mut state, [register_old("n1"), web("shop"), place("shop/web", 1, 0, "n1")]);
+    assert_eq!(state.projects().all().len(), 0);
+    upgrade(&mut state);
     let all = state.projects().all().map(|one| (one.name.to_string(), one.state));
     assert!(all.eq(["default", "shop"].map(|one| (one.to_owned(), ProjectState::Active))));
     assert_eq!(state.projects().held(&name("shop")).resources.cpu_milli, 1000);
@@ -272,7 +269,8 @@ fn a_value_that_schemas_have_not_seen_is_refused() {
 
 #[test]
 fn the_bytes_of_projects_are_pinned() {
-    let mut state = cluster();
+    let mut state = of_format(2);
+    done(&mut state, [register_old("n1")]);
     let mut commands = vec![
         create("shop", SettingsPatch { isolate: Some(true), ..guaranteed(1000) }),
         policy(Some(PolicyCheck::MinReplicas(2)), true),
@@ -325,11 +323,9 @@ pub(super) fn arb_change() -> impl Strategy<Value = Command> {
         1 => Just(VariableEdit::Delete),
         1 => prop::option::of(0..4_u64).prop_map(|to| VariableEdit::Rollback { to }),
     ];
-    let raise = Just(Command::RaiseFormat { format: 2 });
     let configured =
         Just(submit("job: j0, image: a, replicas: 1, environment: { V: { var: v0 } }"));
     prop_oneof![
-        2 => raise,
         4 => (project(), life).prop_map(|(project, what)| change(project, what)),
         1 => project().prop_map(web),
         1 => configured,

@@ -1,4 +1,4 @@
-//! Reasons: texts below format 3 and values from it on; their encoding, codes and bounds.
+//! Reasons:  their encoding, codes and bounds.
 
 use std::collections::BTreeSet;
 
@@ -45,43 +45,22 @@ fn the_manual_lists_every_code() {
 }
 
 #[test]
-fn a_refusal_is_stored_as_a_value_from_format_4_on() {
-    let sentence = "there is no job web";
-    for format in [3, 4] {
-        let mut state = State::default();
-        let stamp = |index| Stamp { index, at: Timestamp(0) };
-        state.apply(stamp(1), &Command::RaiseFormat { format }.into());
-        let stop = Command::StopJob { job: service("web", 1).id(), purge: false };
-        let request = Request { idempotency_key: Some("key".into()), ..Request::from(stop) };
-        let refused = state.apply(stamp(2), &request).reply.unwrap_err();
-        assert_eq!(refused.message, sentence);
-        assert_eq!(refused.reason_code(), (format == 4).then_some("not_found"));
-        assert_eq!(state.apply(stamp(3), &request).reply, Err(refused));
-        let stored = bytes_of(&state);
-        let has_sentence = stored.windows(sentence.len()).any(|part| part == sentence.as_bytes());
-        assert_eq!(has_sentence, format == 3);
-    }
-}
-
-#[test]
-fn a_reason_is_a_text_until_the_cluster_has_format_3() {
+fn a_reason_is_stored_as_a_value_and_a_text_of_format_2_stays() {
     let value = Reason::NoHeartbeat { timeout: Millis::from_secs(10) };
-    for (format, stored, needs) in [(2, "no heartbeat for 10s".into(), 1), (3, value.clone(), 3)] {
-        let mut state = State::default();
+    for (mut state, stored) in
+        [(of_format(2), "no heartbeat for 10s".into()), (State::default(), value)]
+    {
         let submit = Command::SubmitJob { spec: service("web", 1), if_version: None };
-        run(
-            &mut state,
-            [Command::RaiseFormat { format }, register("n1"), submit, place("web", 1, 0, "n1")],
-        );
+        run(&mut state, [register("n1"), submit, place("web", 1, 0, "n1")]);
         let node = Node::example("n1");
         let lost = Command::SetNodeState {
             node: node.name.clone(),
             agent_id: node.agent_id,
             state: NodeState::Lost,
-            reason: state.stored_reason(value.clone()),
+            reason: stored.clone(),
         };
-        assert_eq!(lost.format(), needs);
-        run(&mut state, [lost, Command::RaiseFormat { format: 3 }]);
+        run(&mut state, [lost]);
+        upgrade(&mut state);
         let state = snapshot::read(&mut bytes_of(&state).as_slice()).unwrap();
         let alloc = state.alloc(AllocId(1)).unwrap();
         assert_eq!(*alloc.message, stored);
@@ -98,31 +77,8 @@ fn a_long_chain_of_causes_is_bounded_and_can_be_read() {
         (0..depth).fold(Reason::from("é".repeat(5000)), wrap)
     };
     assert!((900..1100).contains(&chain(3).truncated(1000).sentence().len()));
-    let mut state = State::default();
-    run(&mut state, [Command::RaiseFormat { format: 3 }]);
-    let stored = state.stored_reason(chain(200));
+    let stored = chain(200).truncated(usize::MAX);
     assert_eq!(read_again(&stored), stored);
     let of_runs = chain(2 * crate::limits::RUN_DEPTH_MAX + 4);
-    assert_eq!(state.stored_reason(of_runs.clone()), of_runs);
-}
-
-proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
-
-    #[test]
-    fn no_value_is_stored_below_format_3(commands in prop::collection::vec(arb_command(), 1..80)) {
-        let mut state = State::default();
-        let raises = |command: &Command| matches!(command, Command::RaiseFormat { format: 3.. });
-        for command in commands.into_iter().filter(|command| !raises(command)) {
-            let records = run(&mut state, [command]).remove(0).events;
-            let mut events: Vec<_> = records.iter().map(|record| record.event.clone()).collect();
-            let notes = state.allocs().flat_map(|alloc| &alloc.notes).map(|note| &note.text);
-            let mut all = notes
-                .chain(state.allocs().map(|alloc| &*alloc.message))
-                .chain(state.nodes().map(|node| &node.reason))
-                .chain(state.deployments().map(|deployment| &deployment.reason))
-                .chain(events.iter_mut().filter_map(testing::reason_of));
-            prop_assert_eq!(all.find(|reason| !reason.is_text()), None);
-        }
-    }
+    assert_eq!(of_runs.clone().truncated(usize::MAX), of_runs);
 }

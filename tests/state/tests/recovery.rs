@@ -5,7 +5,6 @@ use super::topics::{batch, keyed, plain, put, subscribe, topic};
 use super::*;
 use crate::jobfile::{Format, read};
 use crate::model::access::{ApiToken, Digest, MemberId, MemberRole};
-use crate::model::node::NodeSpec;
 use crate::model::server::Server;
 use crate::model::source::{SourceCommit, SourceId, SourceSpec, SyncRecord};
 use crate::model::topic::SubscriptionSpec;
@@ -54,12 +53,10 @@ fn apply_at(state: &mut State, at: u64, commands: impl IntoIterator<Item = Comma
 fn cluster(spec: Arc<JobSpec>) -> State {
     let mut state = State::default();
     let job = spec.name.to_string();
-    let lists_volumes = NodeSpec { version: "0.4.0".into(), ..Node::example("n2").spec };
     let commands = [
         Command::FoundCluster { cluster_id: 9 },
-        Command::RaiseFormat { format: 4 },
         register("n1"),
-        Command::RegisterNode { spec: lists_volumes },
+        register("n2"),
         Command::SubmitJob { spec, if_version: None },
         place(&job, 1, 0, "n1"),
         report("n1", 1, AllocStatus::Running),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::monitoring::receiver;
-use super::{bytes_of, codes, id, pools, register, run, service, spec};
+use super::{bytes_of, codes, id, of_format, pools, register, run, service, spec, upgrade};
 use crate::alerts::AlertChange;
 use crate::backups::BackupAction;
 use crate::model::alert::{Alert, AlertId};
@@ -26,9 +26,12 @@ fn apply(state: &mut State, commands: impl IntoIterator<Item = Command>) {
     }
 }
 
-fn cluster(cluster_id: u64, format: u32) -> State {
-    let mut state = State::default();
-    apply(&mut state, [Command::FoundCluster { cluster_id }, Command::RaiseFormat { format }]);
+fn cluster(cluster_id: u64) -> State {
+    founded(State::default(), cluster_id)
+}
+
+fn founded(mut state: State, cluster_id: u64) -> State {
+    apply(&mut state, [Command::FoundCluster { cluster_id }]);
     state
 }
 
@@ -47,7 +50,7 @@ fn production() -> State {
         sealed: RawBytes(vec![1]),
         start,
     };
-    let mut state = cluster(1, 5);
+    let mut state = cluster(1);
     let commands = [
         register("n1"),
         Command::SubmitJob { spec: spec("once", JobKind::once(None), "bill"), if_version: None },
@@ -89,7 +92,7 @@ const ALL: &str = "receiver ops, backup on, pool w, source on";
 
 #[test]
 fn receivers_wait_for_a_new_agent_and_then_get_what_still_fires() {
-    let mut state = cluster(2, 5);
+    let mut state = cluster(2);
     apply(&mut state, [join("dev", 70)]);
     assert_eq!(restore(&mut state, &production(), false), None);
     let alert = |fingerprint| {
@@ -111,7 +114,7 @@ fn receivers_wait_for_a_new_agent_and_then_get_what_still_fires() {
 
 #[test]
 fn a_rehearsal_lasts_until_it_is_resumed_which_leaves_an_operators_pauses() {
-    let mut state = cluster(2, 5);
+    let mut state = cluster(2);
     assert_eq!(restore(&mut state, &production(), true), None);
     assert_eq!(restore(&mut state, &production(), false), None);
     let own = Command::SubmitJob { spec: spec("own", JobKind::once(None), "ls"), if_version: None };
@@ -142,22 +145,21 @@ fn a_rehearsal_lasts_until_it_is_resumed_which_leaves_an_operators_pauses() {
 #[test]
 fn a_project_of_another_cluster_pauses_only_its_own_receivers() {
     let saved = production().of_project(&Default::default()).unwrap();
-    let mut state = cluster(2, 5);
+    let mut state = cluster(2);
     apply(&mut state, [NotificationChange::PutReceiver(receiver(None, "own")).into()]);
     assert_eq!(restore(&mut state, &saved, false), None);
     assert_eq!(paused(&state), "receiver ops, source on");
 }
 
 #[test]
-fn a_rehearsal_is_refused_in_a_cluster_that_is_in_use_or_too_old() {
+fn a_rehearsal_is_refused_in_a_cluster_that_is_in_use() {
     let saved = production();
     let project = saved.of_project(&Default::default()).unwrap();
-    let mut other = cluster(2, 5);
+    let mut other = cluster(2);
     let mut job = service("web", 1);
     Arc::make_mut(&mut job).project = "shop".parse().unwrap();
     apply(&mut other, [Command::SubmitJob { spec: job, if_version: None }]);
-    let old = cluster(1, 4);
-    for (mut state, saved) in [(saved.clone(), &saved), (other, &project), (cluster(2, 4), &old)] {
+    for (mut state, saved) in [(saved.clone(), &saved), (other, &project)] {
         assert_eq!(restore(&mut state, saved, true), Some(RejectedCode::Conflict));
         assert!(!state.is_rehearsal());
     }
@@ -167,16 +169,15 @@ fn a_rehearsal_is_refused_in_a_cluster_that_is_in_use_or_too_old() {
 fn a_backup_that_was_restored_and_run_at_format_4_is_a_guest_after_the_upgrade() {
     let spec = BackupSpec::example().into();
     let put = BackupAction::Put { spec, sealed: RawBytes(vec![1]), start: true };
-    let mut first = cluster(1, 4);
+    let mut first = founded(of_format(4), 1);
     apply(&mut first, [put.on(&backup("on"))]);
-    let mut second = cluster(2, 4);
+    let mut second = founded(of_format(4), 2);
     assert_eq!(restore(&mut second, &first, false), None);
     apply(&mut second, [BackupAction::Run.on(&backup("on"))]);
     for (mut state, is_guest) in [(first, false), (second, true)] {
         let plan = |state: &State| state.backup_plans().get(&backup("on")).unwrap().clone();
         assert!(plan(&state).expiry.is_empty());
-        assert_eq!(state.is_backup_guest(&plan(&state)), is_guest);
-        apply(&mut state, [Command::RaiseFormat { format: 5 }]);
+        upgrade(&mut state);
         assert_eq!(plan(&state).expiry.is_guest, is_guest);
         assert_eq!(plan(&state).expiry.began_at, Some(plan(&state).created_at));
     }

@@ -11,7 +11,7 @@ fn reloaded(state: &State) -> State {
 fn a_full_command_is_placed_in_one_entry_and_counted() {
     let count = PLACEMENTS_PER_COMMAND_MAX;
     let node = |index: usize| format!("{:063}", index / 2 % 500);
-    let mut state = testing::with_format(3);
+    let mut state = State::default();
     run(&mut state, (0..500).map(|number| register(&node(2 * number))));
     run(&mut state, [Command::SubmitJob { spec: service("web", count as u32), if_version: None }]);
     let mut all = Placements::default();

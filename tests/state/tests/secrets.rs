@@ -134,38 +134,13 @@ fn a_user_has_few_logins_and_the_roles_of_patterns_and_groups() {
 }
 
 #[test]
-fn an_issuer_with_a_separator_of_groups_needs_format_3() {
-    let format = |groups_separator| {
-        let provider = crate::model::issuer::OidcProvider {
-            url: "https://id.example".into(),
-            authorities: None,
-            client_id: None,
-            client_secret: Vec::new(),
-            scopes: Vec::new(),
-            audience: None,
-            user_claim: "sub".into(),
-            groups_claim: "groups".into(),
-            groups_separator,
-            require: Default::default(),
-            ttl: crate::model::time::Millis(1),
-        };
-        let name = "sso".parse().unwrap();
-        let proof = AuthMethod::Oidc(Box::new(provider));
-        let issuer = Issuer { name, proof, changed_at: Timestamp(1), changed_by: String::new() };
-        Command::from(RoleChange::PutIssuer(issuer)).format()
-    };
-    assert_eq!([format(None), format(Some(",".into()))], [2, 3]);
-}
-
-#[test]
 fn the_bytes_of_secrets_and_roles_are_pinned() {
-    let mut state = State::default();
+    let mut state = State::before_log();
     let mut writer = codec::BatchWriter::new(Timestamp(1_700_000_000_000));
     let bind = RoleChange::Bind(binding("web", "group:sso/web", Some("shop"))).into();
     let secrets = [keys(&[1], &[]), put("a", 1, 1), reseal("a", 1, 2)];
     let roles = [role("web"), issuer("sso"), bind, create(login("ann", 1))];
     for (i, command) in secrets.into_iter().chain(roles).enumerate() {
-        assert_eq!(command.format(), 2);
         let request = Request::from(command);
         writer.push(&codec::encode_request(&request).unwrap());
         let stamp = Stamp { index: i as u64 + 1, at: Timestamp(1000 + i as u64) };

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::{bytes_of, id, run, service};
+use super::{bytes_of, id, of_format, run, service, upgrade};
 use crate::alerts::AlertChange;
 use crate::anomalies::AnomalyChange;
 use crate::certificates::CertificateChange;
@@ -33,9 +33,12 @@ fn name(project: &str) -> ProjectName {
 }
 
 /// With the projects `big` and `small`, and one event of each.
-fn cluster(format: u32) -> State {
-    let mut state = State::default();
-    apply_all(&mut state, [Command::RaiseFormat { format }, put("big", 0), put("small", 0)]);
+fn cluster() -> State {
+    with_projects(State::default())
+}
+
+fn with_projects(mut state: State) -> State {
+    apply_all(&mut state, [put("big", 0), put("small", 0)]);
     state
 }
 
@@ -278,15 +281,12 @@ const CASES: &[Case] = &[
     },
 ];
 
-/// Format 3 has no shares, and has to stay as it was released.
 #[test]
 fn a_full_limit_leaves_another_project_its_share() {
     for Case { limit, fill, check } in CASES {
-        for format in [3, 4] {
-            let mut state = cluster(format);
-            fill(&mut state);
-            assert_eq!(check(&mut state), format == 4, "{limit} in format {format}");
-        }
+        let mut state = cluster();
+        fill(&mut state);
+        assert!(check(&mut state), "{limit}");
     }
 }
 
@@ -308,10 +308,8 @@ fn a_project_leaves_service_ports_to_others_unless_it_is_the_only_one() {
     let fill = |state: &mut State| {
         (0..6).filter(|number| accepts(state, chosen(&format!("big/j{number}"), 2000))).count()
     };
-    let mut alone = State::default();
-    apply_all(&mut alone, [Command::RaiseFormat { format: 5 }]);
-    assert_eq!([fill(&mut alone), fill(&mut cluster(4))], [5, 5]);
-    let state = &mut cluster(5);
+    assert_eq!(fill(&mut State::default()), 5);
+    let state = &mut cluster();
     assert_eq!(fill(state), 4);
     assert!(!accepts(state, with_ports("big/named", ServicePort::Fixed(19_999), 1)));
     assert!(accepts(state, with_ports("big/named", ServicePort::Fixed(5432), 1)));
@@ -344,7 +342,6 @@ fn a_project_leaves_certificates_to_others_unless_it_is_the_only_one() {
         names.iter().filter(|name| name.as_str().contains(project)).count()
     };
     let state = &mut State::default();
-    apply_all(state, [Command::RaiseFormat { format: 4 }]);
     apply_all(state, (0..3).map(|job| with_hosts("big", job * 4000..(job + 1) * 4000)));
     assert_eq!(ordered(state, "big"), CERTIFICATES_MAX);
     apply_all(state, [with_hosts("small", 0..1000)]);
@@ -366,7 +363,7 @@ fn a_project_leaves_certificates_to_others_unless_it_is_the_only_one() {
 
 #[test]
 fn older_events_expire_from_the_largest_project_also_after_a_snapshot() {
-    let mut state = cluster(4);
+    let mut state = cluster();
     emit(&mut state, "medium", OLDER_EVENTS_KEPT);
     emit(&mut state, "big", EVENTS_KEPT - 10);
     let mut states = [reread(&state), state];
@@ -382,7 +379,7 @@ fn older_events_expire_from_the_largest_project_also_after_a_snapshot() {
 
 #[test]
 fn many_due_alerts_of_one_project_delay_none_of_another() {
-    let mut state = cluster(4);
+    let mut state = cluster();
     apply_all(&mut state, [receiver(None, 0)]);
     assert!(notify(&mut state, "big", 0..5) && notify(&mut state, "small", 0..1));
     let first = queue(&state).due(&|_| false, state.stamp().at).unwrap();
@@ -391,12 +388,12 @@ fn many_due_alerts_of_one_project_delay_none_of_another() {
 
 #[test]
 fn a_key_belongs_to_its_caller_and_is_recognized_across_the_upgrade() {
-    let mut state = cluster(3);
+    let mut state = with_projects(of_format(3));
     let ann = ("big", "ann");
     let bob = ("small", "bob");
     assert_eq!(send(&mut state, ann, "old", put("big", 1)), Ok(true));
     assert_eq!(send(&mut state, bob, "old", put("small", 1)), Err(RejectedCode::KeyReused));
-    apply_all(&mut state, [Command::RaiseFormat { format: 4 }]);
+    upgrade(&mut state);
     assert_eq!(send(&mut state, ann, "old", put("big", 1)), Ok(false));
     for is_first in [true, false] {
         assert_eq!(send(&mut state, bob, "old", put("small", 1)), Ok(is_first));
@@ -412,37 +409,33 @@ fn another_caller_cannot_repeat_a_successful_request_with_its_key() {
     let ann = ("big", "ann");
     let bob = ("big", "bob");
     let delete = || put_and_delete("big", 2)[1].clone();
-    for (format, repeated) in [(4, Ok(())), (5, Err(RejectedCode::KeyReused))] {
-        let mut state = cluster(format);
-        assert_eq!(send(&mut state, ann, "k", put("big", 1)), Ok(true));
-        assert_eq!(send(&mut state, ann, "failed", delete()), Err(RejectedCode::NotFound));
-        for mut state in [reread(&state), state] {
-            assert_eq!(send(&mut state, bob, "k", put("big", 1)).map(|_| ()), repeated);
-            assert_eq!(send(&mut state, ann, "k", put("big", 1)), Ok(false));
-            assert_eq!(send(&mut state, ("big", "eve"), "k", put("big", 2)), Ok(true));
-            assert_eq!(send(&mut state, bob, "failed", delete()), Ok(true));
-        }
+    let mut state = cluster();
+    assert_eq!(send(&mut state, ann, "k", put("big", 1)), Ok(true));
+    assert_eq!(send(&mut state, ann, "failed", delete()), Err(RejectedCode::NotFound));
+    for mut state in [reread(&state), state] {
+        assert_eq!(send(&mut state, bob, "k", put("big", 1)), Err(RejectedCode::KeyReused));
+        assert_eq!(send(&mut state, ann, "k", put("big", 1)), Ok(false));
+        assert_eq!(send(&mut state, ("big", "eve"), "k", put("big", 2)), Ok(true));
+        assert_eq!(send(&mut state, bob, "failed", delete()), Ok(true));
     }
 }
 
 #[test]
-fn the_fingerprint_without_the_caller_is_stored_from_format_5() {
-    for format in [4, 5] {
-        let bytes = [None, Some(7)].map(|callerless_fingerprint| {
-            let mut state = cluster(format);
-            let request = Request::idempotent("k".into(), put("big", 1)).unwrap();
-            let stamp = Stamp { index: 100, at: Timestamp(100_000) };
-            state.apply(stamp, &Request { callerless_fingerprint, ..request }).reply.unwrap();
-            bytes_of(&reread(&state))
-        });
-        assert_eq!(bytes[0] == bytes[1], format == 4);
-    }
+fn the_fingerprint_without_the_caller_is_in_snapshots() {
+    let bytes = [None, Some(7)].map(|callerless_fingerprint| {
+        let mut state = cluster();
+        let request = Request::idempotent("k".into(), put("big", 1)).unwrap();
+        let stamp = Stamp { index: 100, at: Timestamp(100_000) };
+        state.apply(stamp, &Request { callerless_fingerprint, ..request }).reply.unwrap();
+        bytes_of(&reread(&state))
+    });
+    assert_ne!(bytes[0], bytes[1]);
 }
 
 #[test]
 fn a_snapshot_has_each_alert_once() {
-    for (format, copies) in [(3, 4), (4, 1)] {
-        let mut state = cluster(format);
+    for (start, copies) in [(of_format(3), 4), (State::default(), 1)] {
+        let mut state = with_projects(start);
         let one =
             Alert { annotations: [("summary".into(), "a text".into())].into(), ..alert("big", 0) };
         apply_all(&mut state, (0..3).map(|number| receiver(Some("big"), number)));
@@ -466,10 +459,11 @@ fn delete(state: &mut State) -> u64 {
 fn the_history_of_a_new_project_starts_after_a_deleted_one_and_a_restore_keeps_it() {
     let start =
         |state: &State| reread(state).earlier_project_end(&name("small")).map(|end| end.event);
-    let mut state = cluster(3);
+    let mut state = with_projects(of_format(3));
     let first = state.clone();
     let first_end = delete(&mut state);
-    apply_all(&mut state, [Command::RaiseFormat { format: 4 }, put("small", 0)]);
+    upgrade(&mut state);
+    apply_all(&mut state, [put("small", 0)]);
     assert_eq!(start(&state), Some(first_end));
     let retry = |state: &mut State| send(state, ("small", "ci"), "k", put("small", 1));
     assert_eq!(retry(&mut state), Ok(true));

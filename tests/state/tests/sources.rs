@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 
-use super::golden::golden;
-use super::{bytes_of, id, run, service};
+use super::golden::pin_snapshot;
+use super::{bytes_of, id, of_format, run, service};
 use crate::model::source::{ItemKey, SourceCommit, SourceId, SourceSpec, SyncRecord, SyncState};
 use crate::sources::{ItemContent, ItemWrite, SourceAction, SyncFence, SyncStep, WriteAction};
 use crate::testing;
@@ -59,9 +59,12 @@ pub(super) fn arb_change() -> impl Strategy<Value = Command> {
         .prop_map(|(epoch, which)| [changes(epoch), later_changes(epoch)].concat().remove(which))
 }
 
+/// The steps begin with the second entry of the log, as the epoch of `changes(3)` requires.
 fn after(steps: &[usize]) -> State {
-    let mut state = State::default();
-    run(&mut state, [Command::RaiseFormat { format: 3 }]);
+    play(of_format(format::FORMAT), steps)
+}
+
+fn play(mut state: State, steps: &[usize]) -> State {
     for applied in run(&mut state, steps.iter().map(|step| changes(3).remove(*step))) {
         applied.reply.unwrap();
     }
@@ -88,15 +91,17 @@ fn a_removed_source_leaves_its_jobs_and_no_binding() {
 
 #[test]
 fn a_source_of_another_cluster_is_restored_suspended() {
-    let state = after(&[0, 1, 2, 3, 4]);
-    let bytes = bytes_of(&state);
-    golden("snapshot-sources-v1.bin", &bytes);
-    let mut read = snapshot::read(&mut bytes.as_slice()).unwrap();
-    assert!(read.sources().all().eq(state.sources().all()));
-    for is_other in [false, true] {
-        testing::merge_tables(&mut read, &state, is_other);
-        let (_, source) = read.sources().all().next().unwrap();
-        assert!(source.epoch > 3 && source.reports.is_empty());
-        assert_eq!(source.suspension.is_some(), is_other);
-    }
+    pin_snapshot("snapshot-sources-v1.bin", |state| {
+        let state = play(state, &[0, 1, 2, 3, 4]);
+        let bytes = bytes_of(&state);
+        let mut read = snapshot::read(&mut bytes.as_slice()).unwrap();
+        assert!(read.sources().all().eq(state.sources().all()));
+        for is_other in [false, true] {
+            testing::merge_tables(&mut read, &state, is_other);
+            let (_, source) = read.sources().all().next().unwrap();
+            assert!(source.epoch > 3 && source.reports.is_empty());
+            assert_eq!(source.suspension.is_some(), is_other);
+        }
+        bytes
+    });
 }

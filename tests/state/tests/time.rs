@@ -15,7 +15,7 @@ fn entry(state: &mut State, at: Timestamp, request: Request) -> Result<Reply, Re
 
 fn begun(at: Timestamp) -> State {
     let mut state = State::default();
-    entry(&mut state, at, Command::RaiseFormat { format: format::FORMAT }.into()).unwrap();
+    entry(&mut state, at, Command::FoundCluster { cluster_id: 1 }.into()).unwrap();
     state
 }
 

@@ -44,7 +44,6 @@ struct Site {
 impl Site {
     fn new() -> Self {
         let mut site = Self { state: State::default(), now: START };
-        site.apply(Command::RaiseFormat { format: format::FORMAT });
         site.mark();
         site
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 
-use super::golden::golden;
+use super::golden::pin_snapshot;
 use super::{bytes_of, run};
 use crate::limits::REQUEST_WORK_MAX;
 use crate::model::name::ProjectName;
@@ -138,12 +138,11 @@ struct Shop(State);
 
 impl Shop {
     fn new(spec: TopicSpec, subscription: SubscriptionSpec) -> Self {
-        Self::in_format(3, spec, subscription)
+        Self::on(State::default(), spec, subscription)
     }
 
-    fn in_format(format: u32, spec: TopicSpec, subscription: SubscriptionSpec) -> Self {
-        let mut shop = Self(State::default());
-        shop.apply(Command::RaiseFormat { format });
+    fn on(state: State, spec: TopicSpec, subscription: SubscriptionSpec) -> Self {
+        let mut shop = Self(state);
         shop.apply(put(spec));
         shop.apply(subscribe("shop", subscription));
         shop
@@ -283,24 +282,26 @@ fn a_dropped_message_frees_its_slot_and_its_key() {
 
 #[test]
 fn five_deliveries_make_a_dead_letter_that_is_redriven_after_a_snapshot() {
-    let mut shop = Shop::new(plain(), SubscriptionSpec::default());
-    shop.publish_keys(&["a", "a"]);
-    shop.publish(Message { id: Some("i".into()), ..keyed("a") }).unwrap();
-    for answer in [Settlement::Release, nack(), nack(), nack(), nack(), nack()] {
-        let [receipt] = shop.pull([1]);
-        assert!(shop.settle(receipt, answer));
-    }
-    let [second] = shop.pull([2]);
-    let bytes = bytes_of(&shop.0);
-    let used = shop.0.topics().used();
-    golden("snapshot-topics-v1.bin", &bytes);
-    let mut shop = Shop(snapshot::read(&mut bytes.as_slice()).unwrap());
-    assert_eq!((bytes_of(&shop.0), shop.0.topics().used()), (bytes, used));
-    assert_eq!(shop.worker().dead_letters(0).next().unwrap().1.reason, "no stock");
-    assert_eq!(shop.apply(redrive()), Reply::Written { count: 1 });
-    shop.pull([]);
-    shop.settle(second, Settlement::Ack);
-    shop.pull([1]);
+    pin_snapshot("snapshot-topics-v1.bin", |state| {
+        let mut shop = Shop::on(state, plain(), SubscriptionSpec::default());
+        shop.publish_keys(&["a", "a"]);
+        shop.publish(Message { id: Some("i".into()), ..keyed("a") }).unwrap();
+        for answer in [Settlement::Release, nack(), nack(), nack(), nack(), nack()] {
+            let [receipt] = shop.pull([1]);
+            assert!(shop.settle(receipt, answer));
+        }
+        let [second] = shop.pull([2]);
+        let bytes = bytes_of(&shop.0);
+        let used = shop.0.topics().used();
+        let mut shop = Shop(snapshot::read(&mut bytes.as_slice()).unwrap());
+        assert_eq!((bytes_of(&shop.0), shop.0.topics().used()), (bytes.clone(), used));
+        assert_eq!(shop.worker().dead_letters(0).next().unwrap().1.reason, "no stock");
+        assert_eq!(shop.apply(redrive()), Reply::Written { count: 1 });
+        shop.pull([]);
+        shop.settle(second, Settlement::Ack);
+        shop.pull([1]);
+        bytes
+    });
 }
 
 #[test]
@@ -322,7 +323,6 @@ fn limits_refuse_without_using_up_the_id_and_expiry_frees_everything() {
     let max = [(Measure::Messages, Some(100))].into();
     let change = ProjectChange::Set(Box::new(SettingsPatch { max, ..SettingsPatch::default() }));
     let command = Command::ChangeProject { project: project("shop"), change };
-    assert_eq!(command.format(), 3);
     shop.apply(command);
     assert_eq!(shop.publish(message), Err(TopicErrorKind::Quota));
 }

@@ -1,6 +1,9 @@
 //! Volumes of frameworks, Git sources and previews. The planner's tests have those of other jobs.
 
-use super::{TaskState, bytes_of, frameworks, id, place, previews, register, report, run, sources};
+use super::{
+    TaskState, bytes_of, frameworks, id, of_format, place, previews, register, register_old,
+    report, run, sources, upgrade,
+};
 use crate::frameworks::{FrameworkChange, TaskLaunch};
 use crate::jobfile::{Format, read};
 use crate::model::allocation::{AllocStatus, Desired};
@@ -26,7 +29,7 @@ fn with_data(keys: &str) -> std::sync::Arc<JobSpec> {
 
 fn cluster() -> State {
     let mut state = State::default();
-    run(&mut state, [Command::RaiseFormat { format: 4 }, register("n1"), register("n2")]);
+    run(&mut state, [register("n1"), register("n2")]);
     state
 }
 
@@ -84,10 +87,9 @@ fn a_task_of_a_framework_only_begins_a_copy_beside_another_task() {
 
 #[test]
 fn a_task_of_a_framework_waits_for_a_node_that_has_not_listed_its_volumes() {
-    for (format, is_lost, waits) in [(4, false, false), (5, false, true), (5, true, false)] {
-        let mut state = State::default();
-        let mut spec = crate::model::node::Node::example("n2").spec;
-        spec.version = "0.4.0".into();
+    for (is_lost, waits) in [(false, true), (true, false)] {
+        let mut state = of_format(3);
+        let spec = NodeSpec { version: "0.3.0".into(), ..old_node("n2") };
         let lose = Command::SetNodeState {
             node: spec.name.clone(),
             agent_id: spec.agent_id,
@@ -95,11 +97,12 @@ fn a_task_of_a_framework_waits_for_a_node_that_has_not_listed_its_volumes() {
             reason: "silent".into(),
         };
         let register_new = Command::RegisterNode { spec };
-        apply(&mut state, [Command::RaiseFormat { format: 3 }, register("n1"), register_new]);
+        apply(&mut state, [register_old("n1"), register_new]);
         if is_lost {
             apply(&mut state, [lose]);
         }
-        apply(&mut state, [Command::RaiseFormat { format }, frameworks::subscribe(Some("f"))]);
+        upgrade(&mut state);
+        apply(&mut state, [frameworks::subscribe(Some("f"))]);
         let epoch = state.frameworks().find("f").unwrap().epoch;
         let spec = with_data("job: my-batch");
         let tasks = vec![TaskLaunch { id: "first".into(), node: "n1".parse().unwrap(), spec }];
@@ -112,9 +115,8 @@ fn a_task_of_a_framework_waits_for_a_node_that_has_not_listed_its_volumes() {
 #[test]
 fn a_task_of_a_framework_waits_for_a_node_that_was_lost_before_format_4() {
     for has_run in [false, true] {
-        let mut state = State::default();
-        let mut spec = crate::model::node::Node::example("n2").spec;
-        spec.version = "0.4.0".into();
+        let mut state = of_format(3);
+        let spec = NodeSpec { version: "0.3.0".into(), ..old_node("n2") };
         let lose = Command::SetNodeState {
             node: spec.name.clone(),
             agent_id: spec.agent_id,
@@ -123,7 +125,7 @@ fn a_task_of_a_framework_waits_for_a_node_that_was_lost_before_format_4() {
         };
         let remove = Command::RemoveNode { node: spec.name.clone() };
         let register_new = Command::RegisterNode { spec };
-        apply(&mut state, [Command::RaiseFormat { format: 3 }, register("n1"), register_new]);
+        apply(&mut state, [register_old("n1"), register_new]);
         apply(&mut state, [frameworks::subscribe(Some("f"))]);
         let epoch = state.frameworks().find("f").unwrap().epoch;
         let launch = |state: &mut State, task: &str, node: &str| {
@@ -137,7 +139,8 @@ fn a_task_of_a_framework_waits_for_a_node_that_was_lost_before_format_4() {
             let statuses = [AllocStatus::Running, AllocStatus::Complete];
             apply(&mut state, statuses.map(|status| started("n2", 1, "my-batch", status)));
         }
-        apply(&mut state, [lose, Command::RaiseFormat { format: 5 }]);
+        apply(&mut state, [lose]);
+        upgrade(&mut state);
         let reply = launch(&mut state, "second", "n1");
         assert!(reply.contains("waiting for n2 to list its volumes"), "{reply}");
         apply(&mut state, [remove]);
@@ -148,7 +151,6 @@ fn a_task_of_a_framework_waits_for_a_node_that_was_lost_before_format_4() {
 #[test]
 fn a_commit_that_renames_a_job_with_its_volume_leaves_a_record() {
     let mut state = cluster();
-    apply(&mut state, [Command::RaiseFormat { format: 5 }]);
     let epoch = state.stamp().index + 2;
     let step = |write: ItemWrite| {
         let step = SyncStep::Write(1, vec![write]);
@@ -174,22 +176,19 @@ fn a_commit_that_renames_a_job_with_its_volume_leaves_a_record() {
 }
 
 #[test]
-fn a_dropped_volume_is_stored_from_format_5_on_and_follows_its_job_in_a_restore() {
-    for (format, expected) in [(4, 0), (5, 1)] {
-        let mut state = cluster();
-        let submit = |spec| Command::SubmitJob { spec, if_version: None };
-        apply(&mut state, [Command::RaiseFormat { format }]);
-        apply(&mut state, [submit(with_data("job: db, replicas: 1")), place("db", 1, 0, "n1")]);
-        apply(&mut state, [started("n1", 1, "db", AllocStatus::Running)]);
-        let before = bytes_of(&state);
-        let renamed = read("{ job: db, replicas: 1, image: a, volumes: ['new:/d'] }", Format::Yaml);
-        apply(&mut state, [submit(renamed.unwrap().remove(0).into())]);
-        let after = bytes_of(&state);
-        restore(&mut state, before);
-        assert_eq!(state.unused_data(&id("db")).len(), 0);
-        restore(&mut state, after);
-        assert_eq!(state.unused_data(&id("db")).len(), expected);
-    }
+fn a_dropped_volume_follows_its_job_in_a_restore() {
+    let mut state = cluster();
+    let submit = |spec| Command::SubmitJob { spec, if_version: None };
+    apply(&mut state, [submit(with_data("job: db, replicas: 1")), place("db", 1, 0, "n1")]);
+    apply(&mut state, [started("n1", 1, "db", AllocStatus::Running)]);
+    let before = bytes_of(&state);
+    let renamed = read("{ job: db, replicas: 1, image: a, volumes: ['new:/d'] }", Format::Yaml);
+    apply(&mut state, [submit(renamed.unwrap().remove(0).into())]);
+    let after = bytes_of(&state);
+    restore(&mut state, before);
+    assert_eq!(state.unused_data(&id("db")).len(), 0);
+    restore(&mut state, after);
+    assert_eq!(state.unused_data(&id("db")).len(), 1);
 }
 
 #[test]
@@ -221,7 +220,7 @@ fn a_job_that_a_commit_may_have_renamed_waits_for_the_old_one() {
     let key = ItemKey::Job(id("old").name);
     let leave = SyncStep::Write(1, vec![ItemWrite::removal(key, WriteAction::Leave(None))]);
     let leave = SourceAction::Step(SyncFence { term: 1, epoch }, leave).on(&previews::parent());
-    apply(&mut leaving, [Command::RaiseFormat { format: 5 }, leave]);
+    apply(&mut leaving, [leave]);
     assert!(!matches!(node(&leaving), Err(VolumeWait::InUse { .. })));
     apply(&mut leaving, [Command::StopJob { job: id("old"), purge: false }]);
     assert!(matches!(node(&leaving), Err(VolumeWait::InUse { .. })));
@@ -294,7 +293,7 @@ pub(super) fn operation_changes() -> Vec<Command> {
 #[test]
 fn a_task_of_a_framework_waits_for_an_operation_on_its_node() {
     let mut state = cluster();
-    apply(&mut state, [Command::RaiseFormat { format: 5 }, frameworks::subscribe(Some("f"))]);
+    apply(&mut state, [frameworks::subscribe(Some("f"))]);
     apply(&mut state, [removal(None)]);
     let epoch = state.frameworks().find("f").unwrap().epoch;
     for (node, waits) in [("n1", true), ("n2", false)] {
@@ -310,7 +309,7 @@ fn a_task_of_a_framework_waits_for_an_operation_on_its_node() {
 fn only_its_own_replica_waits_for_an_operation_on_an_anonymous_volume() {
     let mut state = cluster();
     let own = AnonymousMount { job: id("db"), index: 1, path: "/cache".into() };
-    apply(&mut state, [Command::RaiseFormat { format: 5 }, removal(Some(own))]);
+    apply(&mut state, [removal(Some(own))]);
     let spec = read("{ job: db, replicas: 2, image: a }", Format::Yaml).unwrap().remove(0);
     assert_eq!(state.data_node(&id("db"), &spec, 0), Ok(None));
     assert!(matches!(state.data_node(&id("db"), &spec, 1), Err(VolumeWait::Operation { .. })));
@@ -322,7 +321,7 @@ fn the_operation_of_a_deleted_project_holds_its_volume_until_the_agent_has_stopp
     let shop = |change| Command::ChangeProject { project: "shop".parse().unwrap(), change };
     let create =
         ProjectChange::Create { edit: Default::default(), inactive: false, by: "ann".into() };
-    apply(&mut state, [Command::RaiseFormat { format: 5 }, shop(create), removal_in("shop", None)]);
+    apply(&mut state, [shop(create), removal_in("shop", None)]);
     let delete = shop(ProjectChange::Delete { cascade: true });
     apply(&mut state, [first_step(OperationStep::Begin(0)), delete]);
     assert_eq!(state.volumes().operation(1).unwrap().phase, OperationPhase::Stopping);
@@ -337,7 +336,7 @@ fn a_removal_that_its_agent_has_failed_to_finish_is_no_success() {
         (OperationFault::NotFound, OperationPhase::Done),
     ] {
         let mut state = cluster();
-        apply(&mut state, [Command::RaiseFormat { format: 5 }, removal(None)]);
+        apply(&mut state, [removal(None)]);
         let steps = [
             OperationStep::Begin(0),
             OperationStep::Fail(fault, "busy".into()),
@@ -351,7 +350,7 @@ fn a_removal_that_its_agent_has_failed_to_finish_is_no_success() {
 #[test]
 fn an_operation_stops_if_its_node_gets_another_agent() {
     let mut state = cluster();
-    apply(&mut state, [Command::RaiseFormat { format: 5 }, removal(None)]);
+    apply(&mut state, [removal(None)]);
     let mut spec = state.nodes().next().unwrap().spec.clone();
     let lose = Command::SetNodeState {
         node: spec.name.clone(),

@@ -125,7 +125,6 @@ proptest! {
         port in prop::option::weighted(0.3, 8080..8082_u16),
     ) {
         let mut world = World::new(&[1000, 1000, 1000]);
-        world.apply(Command::RaiseFormat { format: 3 });
         helds.iter().enumerate().for_each(|(at, held)| start(&mut world, &format!("h{at}"), held));
         world.submit(&with_port(service("new", 1, cpu * 100, priority), port));
         let state = world.state.clone();

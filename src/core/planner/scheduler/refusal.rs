@@ -517,9 +517,7 @@ pub(super) fn lacking(node: &Node, used: &NodeUse, size: Resources) -> Option<Re
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::capability::Capabilities;
     use crate::model::cluster_network::SUPPORT_ATTRIBUTE;
-    use crate::model::directory_volume::SEND_FILES_LABEL;
     use crate::model::job::{JobKind, SharedNetwork, TaskRuntime, TaskSpec, VolumeMount};
     use crate::model::node::NodeSpec;
 
@@ -531,20 +529,17 @@ mod tests {
 
     #[test]
     fn time_zones_are_read_without_a_volume_root() {
-        let mut old = Node::example("n1");
-        old.version = "0.4.0".into();
-        let mut new = old.clone();
-        new.capabilities = Some(Capabilities::of_agent());
+        let node = Node::example("n1");
         for (path, read_only, expected) in [
-            ("/etc/timezone", true, [true, true]),
-            ("/usr/share/zoneinfo", true, [false, true]),
-            ("/usr/share/zoneinfo/Europe/Berlin", true, [false, true]),
-            ("/usr/share/zoneinfo", false, [false, false]),
-            ("/usr/share/zoneinfo/../doc", true, [false, false]),
-            ("/usr/share/zoneinfo2", true, [false, false]),
+            ("/etc/timezone", true, true),
+            ("/usr/share/zoneinfo", true, true),
+            ("/usr/share/zoneinfo/Europe/Berlin", true, true),
+            ("/usr/share/zoneinfo", false, false),
+            ("/usr/share/zoneinfo/../doc", true, false),
+            ("/usr/share/zoneinfo2", true, false),
         ] {
             let spec = mounting(VolumeSource::Path(path.into()), read_only);
-            assert_eq!([&old, &new].map(|node| refusal_of_job(&spec, node).is_none()), expected);
+            assert_eq!(refusal_of_job(&spec, &node).is_none(), expected, "{path}");
         }
     }
 
@@ -553,23 +548,12 @@ mod tests {
         let whole = mounting(VolumeSource::Named("data".into()), false);
         let mut part = whole.clone();
         part.tasks[0].options.mounts.entry("d".into()).or_default().subpath = Some("a".into());
-        let privileged = (NodeSpec::PRIVILEGED, "allowed");
-        for (attributes, fits) in [
-            (vec![("docker.version", "28.2.2")], true),
-            (vec![("docker.version", "20.10.24")], false),
-            (vec![("docker.version", "20.10.24"), privileged], true),
-            (vec![("docker.version", "20.10.24"), privileged, (NodeSpec::SUBPATHS, "no")], false),
-        ] {
-            let mut node = Node::example("n1");
-            node.version = "0.4.0".into();
-            node.attributes.insert(NodeSpec::OPTIONS.into(), "yes".into());
-            node.attributes
-                .extend(attributes.iter().map(|&(key, text)| (key.to_owned(), text.to_owned())));
-            let why = refusal_of_job(&part, &node).map(|why| why.to_string());
-            let expected = (!fits).then_some("no subpath of a volume without Docker 26 or newer");
-            assert_eq!(why.as_deref(), expected, "{attributes:?}");
-            assert_eq!(refusal_of_job(&whole, &node), None);
-        }
+        let mut node = Node::example("n1");
+        assert_eq!(refusal_of_job(&part, &node), None);
+        node.attributes.insert(NodeSpec::SUBPATHS.into(), "no".into());
+        let why = refusal_of_job(&part, &node).map(|why| why.to_string());
+        assert_eq!(why.as_deref(), Some("no subpath of a volume without Docker 26 or newer"));
+        assert_eq!(refusal_of_job(&whole, &node), None);
     }
 
     #[test]
@@ -579,7 +563,6 @@ mod tests {
         let mut with_init = plain.clone();
         with_init.tasks[0].options.init = true;
         let mut node = Node::example("n1");
-        node.capabilities = Some(Capabilities::of_agent());
         node.attributes.insert(NodeSpec::ENGINE_LACKS.into(), "later,gpus,log_drivers".into());
         assert_eq!(refusal_of_job(&with_init, &node), None);
         node.attributes.insert(NodeSpec::ENGINE_LACKS.into(), "later,init,name_server".into());
@@ -589,35 +572,17 @@ mod tests {
     }
 
     #[test]
-    fn a_part_of_a_sent_directory_needs_an_agent_that_creates_it() {
-        let mut spec = mounting(VolumeSource::Named("shop.dir.data".into()), false);
-        spec.tasks[0].options.mounts.entry("d".into()).or_default().subpath = Some("db".into());
-        let mut node = Node::example("n1");
-        node.version = "0.4.0".into();
-        node.attributes.insert(NodeSpec::OPTIONS.into(), "yes".into());
-        assert_eq!(refusal_of_job(&spec, &node), None);
-        spec.tasks[0].labels.insert(SEND_FILES_LABEL.into(), "send".into());
-        let why = refusal_of_job(&spec, &node).unwrap();
-        assert_eq!(why.to_string(), "no subpath of a volume without a newer agent");
-        node.capabilities = Some(Capabilities::of_agent());
-        assert_eq!(refusal_of_job(&spec, &node), None);
-    }
-
-    #[test]
     fn a_node_without_cluster_networks_gives_its_reason() {
         let mut task = TaskSpec::new("a".parse().unwrap(), TaskRuntime::Process);
         let network = SharedNetwork { cluster: true, ..SharedNetwork::default() };
         task.options.networks.insert("n".parse().unwrap(), network);
         let spec = JobSpec::new("a".parse().unwrap(), JobKind::System, vec![task]);
-        let refusal = |version: &str, support: &str| {
+        let refusal = |support: &str| {
             let mut node = Node::example("n1");
-            node.version = version.into();
-            node.attributes.insert(NodeSpec::OPTIONS.into(), "yes".into());
             node.attributes.insert(SUPPORT_ATTRIBUTE.into(), support.into());
             refusal_of_job(&spec, &node).map(|why| why.to_string()).unwrap_or_default()
         };
-        assert_eq!(refusal("0.3.0", "kernel"), "");
-        assert_eq!(refusal("0.3.0", "no: not root"), "no cluster network: not root");
-        assert_eq!(refusal("0.2.0", "kernel"), "no scope: cluster without a newer agent");
+        assert_eq!(refusal("kernel"), "");
+        assert_eq!(refusal("no: not root"), "no cluster network: not root");
     }
 }

@@ -9,7 +9,7 @@ use super::*;
 use crate::model::allocation::{AllocReport, AllocStatus, Allocation, Desired, Health, StopReason};
 use crate::model::job::{JobKind, JobSpec, TaskRuntime, TaskSpec, VolumeMount, VolumeSource};
 use crate::model::name::{AllocId, JobId, NodeName};
-use crate::model::node::{Node, NodeSpec, NodeState};
+use crate::model::node::{Node, NodeState};
 use crate::model::resources::{ResourceRequest, Resources};
 use crate::model::time::{Millis, Timestamp};
 use crate::state::{AllocMove, Command, Placements, Reply, Stamp, State};
@@ -193,31 +193,6 @@ pub(super) fn with_data(mut spec: JobSpec) -> JobSpec {
 pub(super) fn spread(mut spec: JobSpec) -> JobSpec {
     spec.placement.spread = vec!["attr.zone".parse().unwrap()];
     spec
-}
-
-#[test]
-fn an_older_agent_gets_a_file_in_a_form_that_creates_no_directory() {
-    let mut world = World::new(&[]);
-    world.apply(Command::RaiseFormat { format: 5 });
-    let mut node = Node::example("n0").spec;
-    node.version = "0.4.0".into();
-    node.attributes.insert(NodeSpec::OPTIONS.into(), "yes".into());
-    world.apply(Command::RegisterNode { spec: node });
-    let mut spec = with_data(service("web", 1, 100, 50));
-    spec.tasks[0].volumes.clear();
-    for (target, is_file) in [("/directory", false), ("/file", true)] {
-        let source = VolumeSource::Path(format!("/srv{target}"));
-        let task = &mut spec.tasks[0];
-        task.volumes.push(VolumeMount { source, target: target.into(), read_only: true });
-        let how = task.options.mounts.entry(target.into()).or_default();
-        how.create = Some("/".into());
-        how.is_file = is_file;
-    }
-    world.submit(&spec);
-    let node = world.place("web", 0, None).unwrap();
-    let sent = world.state.assignments(&node).remove(0).spec;
-    let created = sent.tasks[0].options.mounts.values().map(|how| how.create.is_some());
-    assert_eq!(Vec::from_iter(created), [true, false]);
 }
 
 #[test]
@@ -541,36 +516,5 @@ fn on_probation_nothing_is_taken_back_that_was_replaced() {
             let alloc = world.state.alloc(first).unwrap().clone();
             world.report(&alloc, AllocStatus::Running);
         }
-    }
-}
-
-#[test]
-fn only_the_run_whose_parent_has_a_budget_avoids_an_old_agent() {
-    use crate::jobfile::{Format, read};
-    use crate::model::node::NodeSpec;
-    use crate::model::workflow::StepAction;
-    use crate::state::runs::RunChange;
-
-    let mut world = World::new(&[]);
-    let mut spec = Node::example("old").spec;
-    spec.attributes.insert(NodeSpec::OPTIONS.into(), String::new());
-    world.apply(Command::RaiseFormat { format: 3 });
-    world.apply(Command::RegisterNode { spec });
-    let file = "{ job: inner, steps: { a: { run: x } } }\n---\n\
-                { job: outer, budget: { cost: 1 }, steps: { a: { job: inner } } }";
-    let jobs = read(file, Format::Yaml).unwrap();
-    for job in &jobs {
-        world.submit(job);
-        let (inputs, trigger, by) = Default::default();
-        let start = RunChange::Start { job: job.id(), inputs, trigger, by };
-        world.apply(Command::ChangeRuns(Box::new(start)));
-    }
-    let action = &jobs[0].workflow.as_ref().unwrap().steps[0].action;
-    let StepAction::Task(task) = action else { panic!() };
-    let mut fleet = Fleet::new(&world.state);
-    for (run, fits) in [(1, true), (2, false)] {
-        let request = ask(&world.state, "inner", run, None);
-        let request = PlacementRequest { spec: &task.spec, step: Some((0, 0)), ..request };
-        assert_eq!(fleet.place(&request).is_ok(), fits);
     }
 }

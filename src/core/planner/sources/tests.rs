@@ -28,9 +28,12 @@ struct Fixture {
 
 impl Fixture {
     fn new(prune: bool) -> Self {
+        Self::on(State::default(), prune)
+    }
+
+    fn on(state: State, prune: bool) -> Self {
         let id = SourceId::parse_relative(&Default::default(), "one").unwrap();
-        let mut fixture = Self { state: State::default(), id, now: Timestamp(1) };
-        fixture.apply(Command::RaiseFormat { format: 3 }).unwrap();
+        let mut fixture = Self { state, id, now: Timestamp(1) };
         fixture.select("one", prune);
         fixture
     }

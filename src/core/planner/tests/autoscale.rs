@@ -10,7 +10,6 @@ use crate::model::quota::Measure;
 use crate::model::topic::{Message, Receipt, Settlement, SubscriptionId, TopicId, TopicSpec};
 use crate::state::Job;
 use crate::state::autoscale::{ScalingAction, ScalingChange};
-use crate::state::format::FORMAT;
 use crate::state::projects::ProjectChange;
 use crate::state::proxies::ProxyChange;
 use crate::state::runs::RunChange;
@@ -35,7 +34,6 @@ impl Scenario {
     fn new(keys: &str) -> Self {
         let (scaler, inputs, own_usage) = Default::default();
         let mut this = Self { cluster: Cluster::new(3), scaler, inputs, own_usage };
-        this.cluster.apply(Command::RaiseFormat { format: FORMAT });
         this.submit(1, keys);
         this
     }

@@ -5,7 +5,6 @@ use crate::analysis::{CheckInputs, decide};
 use crate::jobfile::{self, Format};
 use crate::model::checks::{AttemptCounts, AttemptWaits, StepProgress};
 use crate::model::measured::Measured;
-use crate::state::proxies::ProxyChange;
 
 fn read(text: &str) -> JobSpec {
     jobfile::read(text, Format::Yaml).unwrap().remove(0)
@@ -50,12 +49,7 @@ fn stalling(count: u64, stalled: u64) -> AttemptCounts {
 
 /// Version 2 at the start of its check.
 fn in_check(checks: &str) -> Cluster {
-    in_check_at(3, checks)
-}
-
-fn in_check_at(format: u32, checks: &str) -> Cluster {
     let mut cluster = Cluster::new(3);
-    cluster.apply(Command::RaiseFormat { format });
     for version in [1, 2] {
         cluster.submit(web(version, checks));
         cluster.settle();
@@ -166,9 +160,9 @@ fn an_abort_in_a_pause_ends_the_traffic_also_without_a_revert() {
 #[test]
 fn missing_data_pauses_until_a_resume_repeats_the_check() {
     let counts = measured(0).versions.known().unwrap().clone();
-    let older_proxy =
+    let partial =
         CheckInputs { versions: Measured::Partial(counts, "proxy p1".into()), ..measured(0) };
-    for (inputs, why) in [(counted(Default::default()), "no request"), (older_proxy, "proxy p1")] {
+    for (inputs, why) in [(counted(Default::default()), "no request"), (partial, "proxy p1")] {
         let mut cluster = in_check("errors: 1%");
         after(&mut cluster, 630, &inputs);
         after(&mut cluster, 3600, &measured(0));
@@ -260,7 +254,7 @@ fn the_job_of_a_check_has_to_exist_and_to_succeed_in_time() {
 
 #[test]
 fn canaries_grow_before_they_get_their_share() {
-    let mut cluster = in_check_at(4, "errors: 1%");
+    let mut cluster = in_check("errors: 1%");
     after(&mut cluster, 600, &measured(0));
     assert_eq!((steps(&cluster).done, steps(&cluster).share()), (2, Some(50)));
     after(&mut cluster, 1, &measured(0));
@@ -269,7 +263,7 @@ fn canaries_grow_before_they_get_their_share() {
 
 #[test]
 fn a_check_that_has_paused_still_fails_but_never_passes_by_itself() {
-    let mut cluster = in_check_at(4, "errors: 1%");
+    let mut cluster = in_check("errors: 1%");
     after(&mut cluster, 600, &counted(Default::default()));
     after(&mut cluster, 600, &measured(0));
     assert_stopped(&cluster, DeploymentStatus::Paused, "no request");
@@ -315,7 +309,7 @@ fn a_query_without_the_canaries_waits_and_then_pauses() {
 
 #[test]
 fn canaries_that_a_share_adds_are_not_waited_for_if_they_do_not_fit() {
-    let mut cluster = in_check_at(4, "errors: 1%");
+    let mut cluster = in_check("errors: 1%");
     for node in cluster.state.clone().nodes() {
         cluster.apply(Command::SetEligibility { node: node.name.clone(), eligible: false });
     }
@@ -326,7 +320,7 @@ fn canaries_that_a_share_adds_are_not_waited_for_if_they_do_not_fit() {
 
 #[test]
 fn a_check_does_not_pass_while_a_canary_is_silent_or_after_it_was_not_ready() {
-    let mut cluster = in_check_at(4, "errors: 1%");
+    let mut cluster = in_check("errors: 1%");
     after(&mut cluster, 600, &CheckInputs { has_suspect_canary: true, ..measured(0) });
     assert_eq!(steps(&cluster).done, 1);
     let canary = cluster.running("web").into_iter().find(|one| one.version == 2).unwrap().clone();
@@ -388,21 +382,6 @@ fn a_short_check_waits_until_open_bodies_could_have_stalled() {
     assert_eq!(steps(&cluster).done, 1);
     after(&mut cluster, 21, &inputs);
     assert!(steps(&cluster).awaits_operator());
-}
-
-#[test]
-fn a_check_warns_of_a_proxy_that_reports_no_stalls() {
-    let mut cluster = Cluster::new(3);
-    cluster.apply(Command::RaiseFormat { format: 4 });
-    cluster.apply(ProxyChange::Report("p1".parse().unwrap(), Vec::new()).into());
-    let exposed = "{ job: web, image: a, replicas: 1, ports: { http: 80 }, \
-                   expose: { http: { host: a.example } } }";
-    for version in [1, 2] {
-        cluster.submit(JobSpec { expose: read(exposed).expose, ..web(version, "errors: 1%") });
-        cluster.settle();
-    }
-    after(&mut cluster, 0, &counted(Default::default()));
-    assert!(cluster.waits("web").contains("proxy p1 may not report stalled responses"));
 }
 
 #[test]

@@ -133,7 +133,6 @@ proptest! {
         jobs in prop::collection::vec((0..3_usize, 0..7_usize, 0..6_usize), 1..5),
     ) {
         let mut cluster = Cluster::new(7);
-        cluster.apply(Command::RaiseFormat { format: crate::state::format::FORMAT });
         for (nth, (size, rule, count)) in jobs.into_iter().enumerate() {
             cluster.submit(any_job(&format!("j{}", nth + 1), &format!("j{nth}"), [0, size, rule, count]));
         }

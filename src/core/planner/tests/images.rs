@@ -4,7 +4,6 @@ use super::maintenance::name;
 use super::*;
 use crate::jobfile::{Format, read};
 use crate::model::image::{ImageChoice, ImageConfig, ImageRef};
-use crate::model::node::NodeSpec;
 use crate::planner::dependencies::{Blocker, blocked_by};
 use crate::state::runs::RunChange;
 use crate::state::snapshot;
@@ -20,13 +19,6 @@ fn hash(digit: char) -> String {
 impl Cluster {
     pub(super) fn with_images(digits: &str, pulled: bool) -> Self {
         let mut cluster = Self::new(digits.len() as u32);
-        cluster.apply(Command::RaiseFormat { format: 3 });
-        for node in cluster.state.clone().nodes() {
-            let mut spec = node.spec.clone();
-            spec.attributes.insert(NodeSpec::OPTIONS.into(), "yes".into());
-            spec.version = "0.3.0".into();
-            cluster.apply(Command::RegisterNode { spec });
-        }
         cluster.tag(digits, pulled);
         cluster
     }
@@ -179,30 +171,26 @@ fn a_group_returns_to_its_anonymous_volumes_unless_their_node_is_lost() {
 
 #[test]
 fn a_replica_that_returns_with_its_node_keeps_its_anonymous_volumes_in_an_update() {
-    for format in [4, 5] {
-        let mut cluster = Cluster::with_images("11", true);
-        cluster.apply(Command::RaiseFormat { format });
-        cluster.run_file("job: db\nimage: a\nreplicas: 1\nlegacy_environment: compose\n");
-        let first = cluster.running("db")[0].clone();
-        cluster.silent.insert(first.node.clone());
-        cluster.now = cluster.now + Millis::from_secs(11);
-        cluster.settle();
-        let other = cluster.running("db")[0].node.clone();
-        assert_ne!(other, first.node);
+    let mut cluster = Cluster::with_images("11", true);
+    cluster.run_file("job: db\nimage: a\nreplicas: 1\nlegacy_environment: compose\n");
+    let first = cluster.running("db")[0].clone();
+    cluster.silent.insert(first.node.clone());
+    cluster.now = cluster.now + Millis::from_secs(11);
+    cluster.settle();
+    let other = cluster.running("db")[0].node.clone();
+    assert_ne!(other, first.node);
 
-        cluster.silent.clear();
-        let spec = cluster.state.node(&first.node).unwrap().spec.clone();
-        cluster.command(Command::RegisterNode { spec });
-        assert_eq!(Vec::from_iter(cluster.running("db").iter().map(|it| it.id)), [first.id]);
-        let job = cluster.state.job(&id("db")).unwrap();
-        let recorded = if format == 5 { &first.node } else { &other };
-        assert_eq!(job.volume_nodes.get(&0), Some(recorded));
+    cluster.silent.clear();
+    let spec = cluster.state.node(&first.node).unwrap().spec.clone();
+    cluster.command(Command::RegisterNode { spec });
+    assert_eq!(Vec::from_iter(cluster.running("db").iter().map(|it| it.id)), [first.id]);
+    let job = cluster.state.job(&id("db")).unwrap();
+    assert_eq!(job.volume_nodes.get(&0), Some(&first.node));
 
-        cluster.command(Command::RestartJob { job: id("db") });
-        let restarted = cluster.running("db")[0];
-        assert_ne!(restarted.id, first.id);
-        assert_eq!(restarted.node, first.node, "format {format}");
-    }
+    cluster.command(Command::RestartJob { job: id("db") });
+    let restarted = cluster.running("db")[0];
+    assert_ne!(restarted.id, first.id);
+    assert_eq!(restarted.node, first.node);
 }
 
 const CHAIN: &str = "job: db\nimage: a\nreplicas: 2\n---

@@ -4,7 +4,6 @@ use super::shares::{cores, limits, work};
 use super::*;
 use crate::jobfile::{Format, read};
 use crate::model::constraint::NodeProperty;
-use crate::model::node::NodeSpec;
 use crate::model::placement::AvoidRule;
 use crate::state::runs::RunChange;
 
@@ -16,7 +15,7 @@ pub(super) struct Leader {
 
 impl Leader {
     pub(super) fn new(nodes: u32) -> Self {
-        Self { cluster: Cluster::shared(nodes), planner: Planner::default() }
+        Self { cluster: Cluster::new(nodes), planner: Planner::default() }
     }
 
     pub(super) fn submit(&mut self, spec: JobSpec) {
@@ -164,7 +163,6 @@ fn a_large_matrix_is_placed_without_a_delay_between_passes() {
     let mut leader = Leader::new(0);
     for i in 0..20 {
         let mut spec = Node::example(&format!("n{i}")).spec;
-        spec.attributes.insert(NodeSpec::OPTIONS.into(), "yes".into());
         spec.resources = spec.resources.times(100);
         leader.cluster.apply(Command::RegisterNode { spec });
     }

@@ -192,7 +192,6 @@ fn a_lost_replica_with_a_restricted_route_is_remembered_until_its_node_is_back()
              expose: {{ http: {{ host: a.example, {rule} }} }} }}"
         );
         let mut cluster = Cluster::new(2);
-        cluster.apply(Command::RaiseFormat { format: crate::state::format::FORMAT });
         cluster.submit(orch_jobfile::read(&file, orch_jobfile::Format::Yaml).unwrap().remove(0));
         cluster.settle();
         let node = cluster.running("web")[0].node.clone();
@@ -234,7 +233,6 @@ fn a_batch_job_that_is_over_is_forgotten_bit_by_bit() {
 #[test]
 fn an_ended_job_outlasts_a_gap_in_cluster_time_even_when_that_is_confirmed() {
     let mut cluster = Cluster::new(1);
-    cluster.apply(Command::RaiseFormat { format: crate::state::format::FORMAT });
     cluster.apply(Command::MarkTime { confirms: None, started_at: None });
     cluster.submit(job("bills", JobKind::once(None)));
     while cluster.step(|_| AllocStatus::Complete) {}
@@ -252,7 +250,6 @@ fn an_ended_job_outlasts_a_gap_in_cluster_time_even_when_that_is_confirmed() {
 /// A cluster with a daily job, after a gap of so many days.
 fn scheduled_after_gap(days: u64) -> Cluster {
     let mut cluster = Cluster::new(0);
-    cluster.apply(Command::RaiseFormat { format: crate::state::format::FORMAT });
     cluster.apply(Command::MarkTime { confirms: None, started_at: None });
     let file = "job: daily\ncommand: x\ntrigger: { cron: '@daily' }\n";
     cluster.submit(orch_jobfile::read(file, orch_jobfile::Format::Yaml).unwrap().remove(0));
@@ -279,16 +276,9 @@ fn a_schedule_makes_up_for_no_time_at_which_it_was_stopped_or_removed() {
     };
     let change = |trigger| Command::SubmitJob { spec: spec("y", trigger).into(), if_version: None };
     let stop = || Command::StopJob { job: "a".parse().unwrap(), purge: false };
-    let format = crate::state::format::Rule::StoppedSchedules.format();
     let every = "{ every: 10s }";
-    for (format, command, runs) in [
-        (format, change(every), 1),
-        (format, change("[]"), 0),
-        (format, stop(), 0),
-        (format - 1, stop(), 1),
-    ] {
+    for (command, runs) in [(change(every), 1), (change("[]"), 0), (stop(), 0)] {
         let mut cluster = Cluster::new(0);
-        cluster.apply(Command::RaiseFormat { format });
         cluster.submit(spec("x", every));
         assert_eq!(runs_after(&mut cluster, 0), 0);
         cluster.apply(command);
@@ -356,7 +346,6 @@ fn a_time_that_passed_while_the_clock_was_wrong_runs_after_the_correction() {
 #[test]
 fn a_lost_node_outlasts_a_gap_in_cluster_time_even_when_that_is_confirmed() {
     let mut cluster = Cluster::new(5);
-    cluster.apply(Command::RaiseFormat { format: crate::state::format::FORMAT });
     cluster.apply(Command::MarkTime { confirms: None, started_at: None });
     let lost = cluster.state.nodes().next().unwrap().name.clone();
     cluster.silent.extend([lost]);

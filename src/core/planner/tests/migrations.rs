@@ -65,15 +65,8 @@ fn live<'c>(cluster: &'c Cluster, name: &str) -> Vec<&'c str> {
     allocs.map(|alloc| job.spec_of(alloc.version).tasks[0].command[0].as_str()).collect()
 }
 
-fn empty(format: u32) -> Cluster {
-    let mut cluster = Cluster::new(2);
-    cluster.apply(Command::RaiseFormat { format });
-    cluster
-}
-
 /// Release 1 runs, and version 2 of `web` waits for a migration that has failed.
-fn failed(format: u32) -> Cluster {
-    let mut cluster = empty(format);
+fn failed(mut cluster: Cluster) -> Cluster {
     release(&mut cluster, [migrate("one"), web("one")]);
     release(&mut cluster, [migrate("bad"), web("two")]);
     assert_eq!(known(&cluster, "migrate").outcome, Some(JobOutcome::Failed));
@@ -93,9 +86,9 @@ fn restore(cluster: &mut Cluster, saved: &State) {
     release(cluster, []);
 }
 
-/// Release 1 runs, and an older command line has sent version 2 of `web` without its migration.
-fn held(format: u32) -> Cluster {
-    let mut cluster = empty(format);
+/// Release 1 runs, and a client has sent version 2 of `web` without its migration.
+fn held() -> Cluster {
+    let mut cluster = Cluster::new(2);
     release(&mut cluster, [migrate("one"), web("one")]);
     let command = Command::SubmitJob { spec: web("two").into(), if_version: None };
     let request = Request { holds_versions: true, ..Request::from(command) };
@@ -106,7 +99,7 @@ fn held(format: u32) -> Cluster {
 
 #[test]
 fn a_held_version_waits_for_the_migration_of_the_next_request() {
-    let mut cluster = held(5);
+    let mut cluster = held();
     cluster.apply(Command::RestartJob { job: id("web") });
     for _ in 0..4 {
         cluster.step(|_| AllocStatus::Running);
@@ -120,17 +113,14 @@ fn a_held_version_waits_for_the_migration_of_the_next_request() {
 }
 
 #[test]
-fn a_hold_ends_in_a_quiet_cluster_and_needs_format_5() {
-    let mut cluster = held(5);
+fn a_hold_ends_in_a_quiet_cluster() {
+    let mut cluster = held();
     let end = cluster.now + Millis::from_secs(5);
     assert!(cluster.plan().job_replan_at.contains(&(id("web"), end)));
     cluster.now = end;
     assert!(cluster.plan().commands.contains(&Command::Continue));
     release(&mut cluster, []);
     assert_eq!(live(&cluster, "web"), ["two"]);
-
-    let cluster = held(4);
-    assert_eq!(cluster.state.held_until(known(&cluster, "web")), None);
 }
 
 #[test]
@@ -138,7 +128,7 @@ fn no_way_back_from_a_failed_migration_starts_the_version_that_came_with_it() {
     let old_file = Command::SubmitJob { spec: migrate("one").into(), if_version: None };
     let purge = Command::StopJob { job: id("migrate"), purge: true };
     for way_back in [rollback("migrate"), old_file, purge] {
-        let mut cluster = failed(5);
+        let mut cluster = failed(Cluster::new(2));
         cluster.apply(Command::RestartJob { job: id("web") });
         cluster.apply(Command::ScaleJob { job: id("web"), replicas: 2 });
         assert_eq!(known(&cluster, "web").current().submitted_as(), 2);
@@ -155,7 +145,7 @@ fn no_way_back_from_a_failed_migration_starts_the_version_that_came_with_it() {
 
 #[test]
 fn a_retry_withdraws_nothing_and_a_fix_starts_the_waiting_version() {
-    let mut cluster = failed(5);
+    let mut cluster = failed(Cluster::new(2));
     release(&mut cluster, [migrate("bad")]);
     assert_eq!(known(&cluster, "migrate").current().submitted_as(), 2);
     release(&mut cluster, [migrate("fixed")]);
@@ -168,7 +158,7 @@ fn a_retry_withdraws_nothing_and_a_fix_starts_the_waiting_version() {
 
 #[test]
 fn a_version_that_has_run_before_waits_for_its_migration() {
-    let mut cluster = empty(5);
+    let mut cluster = Cluster::new(2);
     for content in ["one", "two", "one"] {
         release(&mut cluster, [migrate(content), web(content)]);
         assert_eq!(live(&cluster, "web"), [content]);
@@ -180,7 +170,7 @@ fn a_version_that_has_run_before_waits_for_its_migration() {
 
 #[test]
 fn a_rollback_waits_for_no_migration() {
-    let mut cluster = empty(5);
+    let mut cluster = Cluster::new(2);
     release(&mut cluster, [migrate("one"), web("one")]);
     release(&mut cluster, [web("two")]);
     release(&mut cluster, [migrate("bad")]);
@@ -195,7 +185,7 @@ fn a_rollback_waits_for_no_migration() {
 
 #[test]
 fn a_replica_that_a_new_version_has_kept_is_replaced_despite_a_failed_migration() {
-    let mut cluster = empty(5);
+    let mut cluster = Cluster::new(2);
     release(&mut cluster, [migrate("one"), web("one")]);
     release(&mut cluster, [migrate("bad"), JobSpec { priority: 7, ..web("one") }]);
     let alloc = cluster.running("web")[0].clone();
@@ -213,7 +203,7 @@ fn a_withdrawal_reaches_the_jobs_that_wait_through_others() {
     let worker = |name, content| {
         after(with_content(service(name, 1), content), "seed", DependencyCondition::Completed)
     };
-    let mut cluster = empty(5);
+    let mut cluster = Cluster::new(2);
     release(&mut cluster, [migrate("one"), seed("one"), worker("old", "one")]);
     release(
         &mut cluster,
@@ -231,7 +221,7 @@ fn a_withdrawal_reaches_the_jobs_that_wait_through_others() {
 
 #[test]
 fn a_large_withdrawal_takes_several_entries_and_nothing_starts_meanwhile() {
-    let mut cluster = empty(5);
+    let mut cluster = Cluster::new(2);
     release(&mut cluster, [migrate("one")]);
     release(&mut cluster, [migrate("bad")]);
     for number in 0..2000 {
@@ -253,7 +243,7 @@ fn a_large_withdrawal_takes_several_entries_and_nothing_starts_meanwhile() {
 
 #[test]
 fn a_restored_version_waits_as_it_did_in_the_snapshot() {
-    let mut cluster = failed(5);
+    let mut cluster = failed(Cluster::new(2));
     let waiting = cluster.state.clone();
     cluster.apply(rollback("web"));
     release(&mut cluster, []);
@@ -267,15 +257,11 @@ fn a_restored_version_waits_as_it_did_in_the_snapshot() {
 }
 
 #[test]
-fn withdrawals_begin_with_format_5_and_include_versions_from_before() {
-    for (format, expected) in [(4, "two"), (5, "one")] {
-        let mut cluster = failed(4);
-        if format > 4 {
-            cluster.apply(Command::RaiseFormat { format });
-        }
-        release(&mut cluster, [migrate("one")]);
-        assert_eq!(live(&cluster, "web"), [expected]);
-    }
+fn a_withdrawal_includes_versions_from_before_the_upgrade() {
+    let mut cluster = failed(Cluster::of_format(4, 2));
+    cluster.upgrade();
+    release(&mut cluster, [migrate("one")]);
+    assert_eq!(live(&cluster, "web"), ["one"]);
 }
 
 fn restarted_after(mut spec: JobSpec, needed: &str) -> JobSpec {
@@ -292,7 +278,7 @@ fn behind_failure(kind: JobKind, order: UpdateOrder, content: &str) -> Cluster {
         spec.update.order = Some(order);
         spec
     };
-    let mut cluster = empty(5);
+    let mut cluster = Cluster::new(2);
     // A replica is ready later than its deployment has started.
     cluster.slow = 1;
     let front = restarted_after(service("front", 1), "web");
@@ -382,7 +368,6 @@ fn a_running_version_that_was_never_healthy_is_placed_again_unless_it_was_stoppe
     for kind in [JobKind::Service { replicas: 3 }, JobKind::System] {
         let app = |content| JobSpec { kind, ..web(content) };
         let mut cluster = Cluster::new(3);
-        cluster.apply(Command::RaiseFormat { format: 5 });
         release(&mut cluster, [migrate("one"), slow_to_settle(app("one"))]);
         release(&mut cluster, [migrate("bad"), app("two")]);
         assert_eq!(known(&cluster, "web").stable, None, "{kind:?}");
@@ -407,7 +392,7 @@ fn a_drain_stops_no_replica_that_could_not_be_placed_again() {
         spec
     };
     // The last healthy version is the one that waits.
-    let mut cluster = empty(5);
+    let mut cluster = Cluster::new(2);
     release(&mut cluster, [migrate("one"), stop_first("one")]);
     release(&mut cluster, [slow_to_settle(stop_first("two"))]);
     release(&mut cluster, [migrate("bad"), stop_first("one")]);
@@ -421,7 +406,7 @@ fn a_drain_stops_no_replica_that_could_not_be_placed_again() {
 fn a_system_job_without_nodes_is_not_healthy_before_its_migration() {
     let mut spec = JobSpec { kind: JobKind::System, ..web("one") };
     spec.placement.require = vec!["attr.zone == nowhere".parse().unwrap()];
-    let mut cluster = empty(5);
+    let mut cluster = Cluster::new(2);
     release(&mut cluster, [migrate("bad"), spec]);
     assert_eq!(known(&cluster, "web").stable, None);
 }
@@ -436,7 +421,6 @@ fn put_secret(cluster: &mut Cluster, secret: &SecretId, version: u64) {
 fn waiting_without_secret() -> (Cluster, SecretId) {
     let secret = SecretId { project: ProjectName::default(), name: "key".parse().unwrap() };
     let mut cluster = Cluster::with_images("1", true);
-    cluster.apply(Command::RaiseFormat { format: 5 });
     cluster.apply(SecretChange::Keys { ids: vec![[1; 8]], after: Vec::new() }.into());
     put_secret(&mut cluster, &secret, 1);
     let file = "job: web\nimage: a\nreplicas: 1\nsecrets: [key]\n";
@@ -474,7 +458,7 @@ fn web_with(content: &str, replicas: u32) -> JobSpec {
 
 /// `running` runs, and `waiting` has come with a migration that has failed.
 fn waiting_behind(running: JobSpec, waiting: JobSpec) -> Cluster {
-    let mut cluster = empty(5);
+    let mut cluster = Cluster::new(2);
     release(&mut cluster, [service("db", 1), migrate("one"), running]);
     release(&mut cluster, [migrate("bad"), waiting]);
     cluster
@@ -571,7 +555,7 @@ fn old_replicas_restart_after_a_dependency_that_the_waiting_version_has_dropped(
 #[test]
 fn a_rollback_cancels_a_restart_in_progress_and_goes_past_one_that_has_finished() {
     for (has_finished, expected) in [(false, "b"), (true, "a")] {
-        let mut cluster = empty(5);
+        let mut cluster = Cluster::new(2);
         for content in ["a", "b"] {
             // Without an image, nothing but the deployment tells the two cases apart.
             let tasks = vec![TaskSpec::new("web".parse().unwrap(), TaskRuntime::Process)];

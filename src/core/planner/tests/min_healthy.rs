@@ -6,10 +6,9 @@ use super::*;
 const SECOND: Millis = Millis::from_secs(1);
 
 /// `web` with so many replicas runs, and its next version is submitted.
-fn updating(format: u32, replicas: u32, update: UpdatePolicy) -> Cluster {
+fn updating(replicas: u32, update: UpdatePolicy) -> Cluster {
     let (old, new) = web_and_its_next(replicas, UpdatePolicy { min_healthy: SECOND, ..update });
     let mut cluster = Cluster::new(2);
-    cluster.apply(Command::RaiseFormat { format });
     cluster.submit(old);
     cluster.live_through(Millis::from_secs(5));
     cluster.submit(new);
@@ -38,7 +37,7 @@ fn crash_loop(cluster: &mut Cluster, index: u32, is_seen_down: bool) {
 
 #[test]
 fn a_replica_that_stays_up_makes_no_success_of_one_that_crashes() {
-    let mut cluster = updating(4, 2, UpdatePolicy::default());
+    let mut cluster = updating(2, UpdatePolicy::default());
     crash_loop(&mut cluster, 1, true);
     assert_eq!(cluster.deployment("web").status, DeploymentStatus::Running);
     assert_eq!(cluster.waits("web"), "web.1 to stay ready for 1s");
@@ -48,7 +47,7 @@ fn a_replica_that_stays_up_makes_no_success_of_one_that_crashes() {
 
 #[test]
 fn a_replica_that_has_crashed_holds_up_the_rolling_update() {
-    let mut cluster = updating(4, 8, UpdatePolicy::default());
+    let mut cluster = updating(8, UpdatePolicy::default());
     crash_loop(&mut cluster, 1, true);
     let old = cluster.running("web").into_iter().filter(|alloc| alloc.version == 1);
     assert!(old.count() >= 5);
@@ -57,7 +56,7 @@ fn a_replica_that_has_crashed_holds_up_the_rolling_update() {
 #[test]
 fn a_canary_that_crashes_is_not_promoted_for_one_that_stays_up() {
     let strategy = UpdateStrategy::Canary { count: 2, promote: Promotion::After(Millis(0)) };
-    let mut cluster = updating(4, 3, UpdatePolicy { strategy, ..UpdatePolicy::default() });
+    let mut cluster = updating(3, UpdatePolicy { strategy, ..UpdatePolicy::default() });
     cluster.step(|alloc| match (alloc.version, alloc.index) {
         (2, 1) => AllocStatus::Starting,
         _ => AllocStatus::Running,
@@ -68,7 +67,7 @@ fn a_canary_that_crashes_is_not_promoted_for_one_that_stays_up() {
 
 #[test]
 fn an_added_replica_that_crashes_is_no_success() {
-    let mut cluster = updating(4, 1, UpdatePolicy::default());
+    let mut cluster = updating(1, UpdatePolicy::default());
     cluster.live_through(Millis::from_secs(5));
     cluster.apply(Command::ScaleJob { job: "web".parse().unwrap(), replicas: 2 });
     crash_loop(&mut cluster, 1, true);
@@ -77,18 +76,16 @@ fn an_added_replica_that_crashes_is_no_success() {
 
 #[test]
 fn a_restart_between_two_ready_reports_begins_min_healthy_again() {
-    for (format, status) in [(4, DeploymentStatus::Successful), (5, DeploymentStatus::Running)] {
-        let mut cluster = updating(format, 1, UpdatePolicy::default());
-        crash_loop(&mut cluster, 0, false);
-        assert_eq!(cluster.deployment("web").status, status);
-    }
+    let mut cluster = updating(1, UpdatePolicy::default());
+    crash_loop(&mut cluster, 0, false);
+    assert_eq!(cluster.deployment("web").status, DeploymentStatus::Running);
 }
 
 #[test]
 fn a_replica_whose_agent_is_silent_neither_replaces_another_nor_ends_a_deployment() {
     for order in [UpdateOrder::StartFirst, UpdateOrder::StopFirst] {
         let mut cluster =
-            updating(5, 1, UpdatePolicy { order: Some(order), ..UpdatePolicy::default() });
+            updating(1, UpdatePolicy { order: Some(order), ..UpdatePolicy::default() });
         cluster.settle();
         let running = cluster.running("web");
         let count = running.len();

@@ -4,7 +4,6 @@ use super::*;
 use crate::model::cluster_network::{FAULT_ATTRIBUTE, SUPPORT_ATTRIBUTE};
 use crate::model::dependency::{Dependency, DependencyCondition};
 use crate::model::job::SharedNetwork;
-use crate::model::node::NodeSpec;
 
 fn member(mut spec: JobSpec) -> JobSpec {
     let network = SharedNetwork { cluster: true, ..SharedNetwork::default() };
@@ -14,8 +13,6 @@ fn member(mut spec: JobSpec) -> JobSpec {
 
 fn register(cluster: &mut Cluster, name: &str, fault: Option<&str>) {
     let mut spec = Node::example(name).spec;
-    spec.version = "0.4.0".into();
-    spec.attributes.insert(NodeSpec::OPTIONS.into(), "yes".into());
     spec.attributes.insert(SUPPORT_ATTRIBUTE.into(), "kernel".into());
     spec.attributes.extend(fault.map(|why| (FAULT_ATTRIBUTE.to_owned(), why.to_owned())));
     cluster.apply(Command::RegisterNode { spec });
@@ -23,7 +20,6 @@ fn register(cluster: &mut Cluster, name: &str, fault: Option<&str>) {
 
 fn one_node() -> Cluster {
     let mut cluster = Cluster::new(0);
-    cluster.apply(Command::RaiseFormat { format: 4 });
     register(&mut cluster, "n0", None);
     cluster
 }

@@ -3,12 +3,6 @@
 use super::*;
 use crate::model::allocation::ReportKind;
 
-fn with_nodes(nodes: u32) -> Cluster {
-    let mut cluster = Cluster::new(nodes);
-    cluster.apply(Command::RaiseFormat { format: 4 });
-    cluster
-}
-
 fn nodes_of(cluster: &Cluster) -> BTreeSet<&str> {
     cluster.running("web").iter().map(|alloc| alloc.node.as_str()).collect()
 }
@@ -33,7 +27,7 @@ fn start_failing(cluster: &mut Cluster, fails: impl Fn(&str) -> bool) {
 
 #[test]
 fn a_node_with_a_fault_takes_no_replicas_unless_an_operator_says_so() {
-    let mut cluster = with_nodes(2);
+    let mut cluster = Cluster::new(2);
     let node = "n1".parse::<NodeName>().unwrap();
     cluster.apply(Command::SetNodeFault {
         node: node.clone(),
@@ -55,7 +49,7 @@ fn a_node_with_a_fault_takes_no_replicas_unless_an_operator_says_so() {
 
 #[test]
 fn a_start_that_fails_because_of_its_node_is_made_elsewhere() {
-    let mut cluster = with_nodes(3);
+    let mut cluster = Cluster::new(3);
     cluster.submit(service("web", 3));
     start_failing(&mut cluster, |node| node == "n2");
     cluster.live_through(Millis::from_secs(30));
@@ -70,7 +64,7 @@ fn a_start_that_fails_because_of_its_node_is_made_elsewhere() {
 #[test]
 fn starts_that_fail_everywhere_take_out_a_third_of_the_nodes_at_most() {
     for (nodes, left) in [(1, 1), (2, 1), (6, 4)] {
-        let mut cluster = with_nodes(nodes);
+        let mut cluster = Cluster::new(nodes);
         cluster.submit(service("web", 6));
         start_failing(&mut cluster, |_| true);
         assert_eq!(cluster.state.nodes().filter(|node| node.is_schedulable()).count(), left);
@@ -79,7 +73,7 @@ fn starts_that_fail_everywhere_take_out_a_third_of_the_nodes_at_most() {
 
 #[test]
 fn a_deployment_does_not_revert_while_its_new_replica_is_on_a_lost_node() {
-    let mut cluster = with_nodes(3);
+    let mut cluster = Cluster::new(3);
     let mut spec = service("web", 1);
     spec.disconnect.replace_after = Millis::from_secs(3600);
     cluster.submit(spec.clone());

@@ -5,7 +5,6 @@ use super::shares::{cores, limits, work};
 use super::*;
 use crate::limits::FRAMEWORK_ENDED_TASKS_KEPT;
 use crate::model::framework::{FrameworkInfo, Offer};
-use crate::model::node::NodeSpec;
 use crate::offers::{OfferChanges, OfferPool};
 use crate::state::frameworks::{FrameworkChange, LaunchRefusal, TaskLaunch};
 
@@ -22,7 +21,7 @@ impl Master {
     fn new(nodes: u32) -> Self {
         let mut leader = Leader::new(0);
         for i in 0..nodes {
-            let spec = NodeSpec { version: "0.3.0".into(), ..Node::example(&format!("n{i}")).spec };
+            let spec = Node::example(&format!("n{i}")).spec;
             leader.cluster.apply(Command::RegisterNode { spec });
         }
         Self { leader, pool: OfferPool::default() }

@@ -11,15 +11,9 @@ fn zones(cluster: &Cluster) -> Vec<u32> {
     zones.into_values().collect()
 }
 
-fn raised(nodes: u32) -> Cluster {
-    let mut cluster = Cluster::new(nodes);
-    cluster.apply(Command::RaiseFormat { format: crate::state::format::FORMAT });
-    cluster
-}
-
 #[test]
 fn a_limit_for_each_value_holds_and_lets_an_update_through() {
-    let mut cluster = raised(6);
+    let mut cluster = Cluster::new(6);
     let mut spec = service("web", 7);
     spec.placement.max_per = [("attr.zone".parse().unwrap(), 2)].into();
     cluster.submit(spec.clone());
@@ -38,7 +32,7 @@ fn a_limit_for_each_value_holds_and_lets_an_update_through() {
 
 #[test]
 fn all_replicas_follow_the_first_to_its_zone() {
-    let mut cluster = raised(6);
+    let mut cluster = Cluster::new(6);
     let mut spec = service("web", 4);
     spec.placement.same = vec!["attr.zone".parse().unwrap()];
     cluster.submit(spec);
@@ -48,7 +42,7 @@ fn all_replicas_follow_the_first_to_its_zone() {
 
 #[test]
 fn a_delay_grows_by_its_factor() {
-    let mut cluster = raised(1);
+    let mut cluster = Cluster::new(1);
     let mut spec = service("web", 1);
     (spec.reschedule.delay_min, spec.reschedule.factor) = (Millis(10_000), Some(1500));
     cluster.submit(spec);

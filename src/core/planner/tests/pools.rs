@@ -5,13 +5,11 @@ use crate::model::node::NodeSpec;
 use crate::model::pool::{Pool, PoolProvider, PoolSpec};
 use crate::model::project::SettingsPatch;
 use crate::model::quota::parse_pairs;
-use crate::state::format::FORMAT;
 use crate::state::pools::PoolChange;
 use crate::state::projects::ProjectChange;
 
 fn with_pool(min: usize, nodes: &[&str]) -> Cluster {
     let mut cluster = Cluster::new(0);
-    cluster.apply(Command::RaiseFormat { format: FORMAT });
     let provider = PoolProvider::Job("hosts".parse().unwrap());
     let spec = PoolSpec::new("w".parse().unwrap(), "worker".into(), 6, provider);
     cluster.apply(PoolChange::Put(PoolSpec { min, ..spec }).into());

@@ -1,28 +1,22 @@
-//! Scenarios of pushed images: platforms, older agents, steps and expiry.
+//! Scenarios of pushed images: platforms,  steps and expiry.
 
 use super::maintenance::name;
 use super::*;
 use crate::jobfile::{Format, read};
-use crate::model::capability::Capabilities;
 use crate::model::image::{ImageChoice, ImageConfig};
 use crate::model::limits::IMAGE_KEPT_MS;
 use crate::model::name::ProjectName;
 use crate::model::node::NodeSpec;
 use crate::model::pushed_image::{BlobDigest, ImageManifest};
 use crate::state::ImageChange;
-use crate::state::format::FORMAT;
 use crate::state::runs::RunChange;
 
-/// n0 has amd64 and n1 arm64; n2 has arm64, and an agent of release 0.4.0.
+/// n0 has amd64, and n1 arm64.
 fn cluster() -> Cluster {
-    let mut cluster = Cluster::new(3);
-    cluster.apply(Command::RaiseFormat { format: FORMAT });
-    for (node, arch) in cluster.state.clone().nodes().zip(["x86_64", "aarch64", "aarch64"]) {
+    let mut cluster = Cluster::new(2);
+    for (node, arch) in cluster.state.clone().nodes().zip(["x86_64", "aarch64"]) {
         let mut spec = node.spec.clone();
         spec.attributes.insert("arch".into(), arch.into());
-        spec.attributes.insert(NodeSpec::OPTIONS.into(), "yes".into());
-        spec.version = "0.4.0".into();
-        spec.capabilities = (spec.name.as_str() != "n2").then(Capabilities::of_agent);
         cluster.apply(Command::RegisterNode { spec });
     }
     cluster
@@ -74,7 +68,6 @@ fn replicas_run_only_where_their_pushed_image_can() {
     assert_eq!(placed(&cluster), ["n1 01", "n1 01"], "they keep serving");
     let why = cluster.plan().unplaced.values().next().unwrap().refusals.to_string();
     assert!(why.contains("linux/amd64, and the image was pushed for linux/riscv64"), "{why}");
-    assert!(why.contains("no pushed images without a newer agent"), "{why}");
 }
 
 #[test]
@@ -169,13 +162,13 @@ fn a_node_gets_only_the_blobs_of_jobs_that_it_may_run() {
     push(&mut cluster, "unused", 2, "amd64");
     run(
         &mut cluster,
-        "job: web\nimage: app\nreplicas: 1\nplacement: { require: ['attr.zone != c'] }\n",
+        "job: web\nimage: app\nreplicas: 1\nplacement: { require: ['attr.zone != b'] }\n",
     );
     let needs = |node: &str, number: u8| {
         let digest = BlobDigest([number; 32]);
         cluster.state.node_needs_blob(&name(node), &ProjectName::default(), &digest)
     };
-    assert_eq!([needs("n0", 1), needs("n0", 2), needs("n2", 1)], [true, false, false]);
+    assert_eq!([needs("n0", 1), needs("n0", 2), needs("n1", 1)], [true, false, false]);
 }
 
 #[test]

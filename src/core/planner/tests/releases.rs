@@ -9,7 +9,6 @@ use crate::model::quota::Measure;
 use crate::model::release::{Release, ReleaseEnd, ReleaseId, RemovalCause, RemovalStatus};
 use crate::planner::releases::due_removals;
 use crate::state::JobOutcome;
-use crate::state::format::FORMAT;
 use crate::state::projects::ProjectChange;
 use crate::state::releases::{ReleaseChange, ReleaseSubmission, UndoRefusal};
 
@@ -62,14 +61,11 @@ fn mounting(mut spec: JobSpec, source: VolumeSource, read_only: bool) -> JobSpec
     spec
 }
 
-/// A cluster of the newest format.
 struct Shop(Cluster);
 
 impl Shop {
     fn new(nodes: u32) -> Self {
-        let mut cluster = Cluster::new(nodes);
-        cluster.apply(Command::RaiseFormat { format: FORMAT });
-        Self(cluster)
+        Self(Cluster::new(nodes))
     }
 
     fn submit(&mut self, specs: Vec<JobSpec>, removes: &[&str], atomic: bool) {

@@ -4,19 +4,16 @@ use super::*;
 use crate::jobfile::{Format, read};
 use crate::model::project::SettingsPatch;
 use crate::model::quota::Measure;
-use crate::state::format::FORMAT;
 use crate::state::projects::ProjectChange;
 
 /// Nodes with four cores and two GPUs, in the zones a, b, c, a. The first one has A100s.
 pub(super) fn with_gpus(nodes: u32) -> Cluster {
     let mut cluster = Cluster::new(nodes);
-    cluster.apply(Command::RaiseFormat { format: FORMAT });
     for (at, node) in cluster.state.clone().nodes().enumerate() {
         let mut spec = node.spec.clone();
         let model = if at == 0 { "NVIDIA A100-SXM4-80GB" } else { "NVIDIA A10" };
         spec.attributes.insert("gpu.model".into(), model.into());
         spec.resources.gpu = 2;
-        spec.version = "0.3.0".into();
         cluster.apply(Command::RegisterNode { spec });
     }
     cluster
@@ -54,21 +51,6 @@ fn devices(cluster: &Cluster, job: &str) -> Vec<u32> {
 
 fn gang(name: &str, runs: u32) -> String {
     format!("job: {name}, completions: {runs}, gang: true, retries: 3, resources: {{ gpu: 1 }}")
-}
-
-#[test]
-fn the_capabilities_of_an_agent_count_instead_of_its_version() {
-    let mut cluster = with_gpus(1);
-    let mut spec = cluster.state.nodes().next().unwrap().spec.clone();
-    spec.capabilities = Some(BTreeSet::<String>::new().into());
-    cluster.apply(Command::RegisterNode { spec: spec.clone() });
-    assert_eq!(start(&mut cluster, ["job: half, resources: { gpu: 0.5 }"]), [0]);
-
-    spec.version = "0.1.0".into();
-    spec.capabilities = Some(crate::model::capability::Capabilities::of_agent());
-    cluster.apply(Command::RegisterNode { spec });
-    cluster.settle();
-    assert_eq!(cluster.running("half").len(), 1);
 }
 
 #[test]
@@ -162,7 +144,7 @@ fn runs_with_gpus_are_packed_and_services_are_spread() {
 #[test]
 fn replicas_over_many_racks_get_the_same_nodes_at_once_as_one_by_one() {
     let nodes = |first: u32| -> Vec<NodeName> {
-        let mut cluster = Cluster::shared(0);
+        let mut cluster = Cluster::new(0);
         for i in 0..50_u64 {
             let mut spec = Node::example(&format!("n{i}")).spec;
             spec.attributes.insert("rack".into(), format!("r{}", i % 35).as_str().into());

@@ -7,7 +7,6 @@ use crate::model::allocation::Desired;
 use crate::model::name::ProjectName;
 use crate::model::project::{ProjectState, SettingsPatch};
 use crate::model::quota::{Measure, QuotaEdit, parse_pairs};
-use crate::state::format::FORMAT;
 use crate::state::projects::ProjectChange;
 
 fn project(name: &str) -> ProjectName {
@@ -42,13 +41,6 @@ pub(super) fn work(id: &str, replicas: u32, priority: u8) -> JobSpec {
 }
 
 impl Cluster {
-    /// With four cores on each node.
-    pub(super) fn shared(nodes: u32) -> Self {
-        let mut cluster = Self::new(nodes);
-        cluster.apply(Command::RaiseFormat { format: FORMAT });
-        cluster
-    }
-
     pub(super) fn create(&mut self, name: &str, edit: SettingsPatch) {
         let edit = Box::new(edit);
         let by = String::new();
@@ -85,7 +77,7 @@ impl Cluster {
 
 #[test]
 fn a_maximum_holds_and_is_named_as_the_reason() {
-    let mut cluster = Cluster::shared(2);
+    let mut cluster = Cluster::new(2);
     cluster.create("shop", limits("none", "cpu=3"));
     cluster.run(work("shop/web", 5, 50));
     assert_eq!(cluster.counts(["shop/web"]), [3]);
@@ -98,7 +90,7 @@ fn a_maximum_holds_and_is_named_as_the_reason() {
 
 #[test]
 fn a_maximum_that_is_cut_keeps_what_runs_and_admits_nothing() {
-    let mut cluster = Cluster::shared(2);
+    let mut cluster = Cluster::new(2);
     cluster.run(work("shop/web", 4, 10));
     cluster.set("shop", limits("none", "cpu=2"));
     cluster.run(work("shop/urgent", 1, 90));
@@ -109,7 +101,7 @@ fn a_maximum_that_is_cut_keeps_what_runs_and_admits_nothing() {
 
 #[test]
 fn at_its_maximum_a_project_preempts_its_own_less_important_work() {
-    let mut cluster = Cluster::shared(2);
+    let mut cluster = Cluster::new(2);
     cluster.create("shop", limits("none", "cpu=3"));
     cluster.run(work("shop/report", 3, 10));
     cluster.run(work("shop/web", 2, 90));
@@ -118,7 +110,7 @@ fn at_its_maximum_a_project_preempts_its_own_less_important_work() {
 
 #[test]
 fn what_was_borrowed_is_taken_back_whatever_its_priority() {
-    let mut cluster = Cluster::shared(2);
+    let mut cluster = Cluster::new(2);
     cluster.create("shop", limits("cpu=3", "none"));
     cluster.run(work("lab/train", 8, 100));
     assert_eq!(cluster.counts(["lab/train"]), [8], "what is idle may be borrowed");
@@ -135,7 +127,7 @@ fn what_was_borrowed_is_taken_back_whatever_its_priority() {
 
 #[test]
 fn the_least_important_and_youngest_go_first() {
-    let mut cluster = Cluster::shared(1);
+    let mut cluster = Cluster::new(1);
     cluster.create("shop", limits("cpu=2", "none"));
     for (name, priority) in [("old", 50), ("trifle", 10), ("young", 50), ("vital", 90)] {
         cluster.run(work(&format!("lab/{name}"), 1, priority));
@@ -149,7 +141,7 @@ fn the_least_important_and_youngest_go_first() {
 
 #[test]
 fn priorities_decide_only_among_projects_without_quotas() {
-    let mut cluster = Cluster::shared(1);
+    let mut cluster = Cluster::new(1);
     cluster.create("shop", limits("cpu=1", "none"));
     cluster.run(work("shop/web", 2, 1));
     cluster.run(work("blog/web", 2, 1));
@@ -159,7 +151,7 @@ fn priorities_decide_only_among_projects_without_quotas() {
 
 #[test]
 fn a_guarantee_of_cores_keeps_no_memory_that_another_project_is_guaranteed() {
-    let mut cluster = Cluster::shared(1);
+    let mut cluster = Cluster::new(1);
     cluster.create("lab", limits("cpu=1", "none"));
     cluster.create("shop", limits("cpu=1,memory=4Gi", "none"));
     for (id, gib) in [("lab/train", 7), ("shop/web", 4)] {
@@ -172,7 +164,7 @@ fn a_guarantee_of_cores_keeps_no_memory_that_another_project_is_guaranteed() {
 
 #[test]
 fn lost_nodes_shrink_guarantees_in_proportion() {
-    let mut cluster = Cluster::shared(4);
+    let mut cluster = Cluster::new(4);
     cluster.create("shop", limits("cpu=12", "none"));
     cluster.create("lab", limits("cpu=4", "none"));
     assert!(!cluster.set("lab", limits("cpu=5", "none")), "more than the cluster has");
@@ -187,7 +179,7 @@ fn lost_nodes_shrink_guarantees_in_proportion() {
 
 #[test]
 fn what_is_free_is_shared_by_priority_then_by_weight() {
-    let mut cluster = Cluster::shared(3);
+    let mut cluster = Cluster::new(3);
     cluster.create("shop", SettingsPatch { weight: Some(3), ..SettingsPatch::default() });
     for spec in [work("lab/train", 20, 50), work("shop/web", 20, 50), work("blog/web", 4, 60)] {
         cluster.submit(spec);
@@ -198,7 +190,7 @@ fn what_is_free_is_shared_by_priority_then_by_weight() {
 
 #[test]
 fn of_equals_the_one_that_has_waited_longer_is_first() {
-    let mut cluster = Cluster::shared(1);
+    let mut cluster = Cluster::new(1);
     cluster.run(work("lab/train", 4, 50));
     for name in ["zoo/web", "art/web"] {
         cluster.now = cluster.now + Millis::from_secs(1);
@@ -210,7 +202,7 @@ fn of_equals_the_one_that_has_waited_longer_is_first() {
 
 #[test]
 fn a_job_that_fits_nowhere_holds_up_nobody() {
-    let mut cluster = Cluster::shared(1);
+    let mut cluster = Cluster::new(1);
     cluster.create("shop", limits("cpu=4", "none"));
     cluster.submit(cores("shop/giant", JobKind::Service { replicas: 1 }, 64, 100));
     cluster.live_through(Millis(2 * OVERDUE_MS));
@@ -220,7 +212,7 @@ fn a_job_that_fits_nowhere_holds_up_nobody() {
 
 #[test]
 fn a_large_job_does_not_wait_for_ever_behind_small_ones() {
-    let mut cluster = Cluster::shared(1);
+    let mut cluster = Cluster::new(1);
     let stream = JobKind::Batch { timeout: None, completions: 1000, parallelism: 4, retries: 0 };
     cluster.run(cores("lab/small", stream, 1, 50));
     cluster.run(cores("shop/large", JobKind::once(None), 4, 50));
@@ -241,7 +233,7 @@ fn a_large_job_does_not_wait_for_ever_behind_small_ones() {
 
 #[test]
 fn a_paused_project_places_nothing_and_goes_on_when_started() {
-    let mut cluster = Cluster::shared(1);
+    let mut cluster = Cluster::new(1);
     cluster.run(work("shop/web", 2, 50));
     cluster.apply(change("shop", ProjectChange::Pause { stop: false }));
     cluster.run(work("shop/web", 3, 50));
@@ -258,7 +250,7 @@ fn a_paused_project_places_nothing_and_goes_on_when_started() {
 
 #[test]
 fn exclusive_nodes_run_their_project_and_no_other() {
-    let mut cluster = Cluster::shared(3);
+    let mut cluster = Cluster::new(3);
     let nodes = Some(vec!["attr.zone == a".parse().unwrap()]);
     cluster.create("lab", SettingsPatch { nodes, ..SettingsPatch::default() });
     let nodes_of = |cluster: &Cluster, job| -> BTreeSet<String> {
@@ -397,7 +389,7 @@ proptest! {
     fn guarantees_and_maximums_hold_whatever_happens(
         happenings in prop::collection::vec(happening(), 1..40),
     ) {
-        let mut cluster = Cluster::shared(NODES);
+        let mut cluster = Cluster::new(NODES);
         TEAMS.into_iter().for_each(|team| cluster.create(team, SettingsPatch::default()));
         happenings.into_iter().for_each(|happening| cluster.happen(happening));
         // Beyond the delays after failures, and the probation of nodes.

@@ -26,7 +26,6 @@ impl Cluster {
     /// With the node n0, and the proxies `edge` and `inner` for the groups of those names.
     fn with_proxies() -> Self {
         let mut cluster = Self::new(1);
-        cluster.apply(Command::RaiseFormat { format: 5 });
         cluster.add_proxy("edge");
         cluster.add_proxy("inner");
         cluster

@@ -58,30 +58,34 @@ fn db(node: &str) -> JobSpec {
 }
 
 impl Site {
-    fn new(format: u32) -> Self {
-        let mut site = Self {
-            cluster: Cluster::new(0),
-            disks: BTreeMap::new(),
-            sent: BTreeMap::new(),
-            made: 0,
-        };
-        site.cluster.apply(Command::RaiseFormat { format });
+    fn new() -> Self {
+        Self::on(Cluster::new(0))
+    }
+
+    /// One that stores what an earlier release has stored, until [`Cluster::upgrade`].
+    fn of_format(format: u32) -> Self {
+        Self::on(Cluster::of_format(format, 0))
+    }
+
+    fn on(cluster: Cluster) -> Self {
+        let mut site = Self { cluster, disks: BTreeMap::new(), sent: BTreeMap::new(), made: 0 };
         ["n0", "n1", "n2"].into_iter().for_each(|node| site.register(node, 1));
         site
     }
 
     /// With `db` running on n0.
     fn with_db() -> Self {
-        let mut site = Self::new(4);
-        assert_eq!(site.run(db("n0")), ["n0"]);
-        site
+        Self::new().running_db()
+    }
+
+    fn running_db(mut self) -> Self {
+        assert_eq!(self.run(db("n0")), ["n0"]);
+        self
     }
 
     fn register(&mut self, node: &str, agent_id: u64) {
         let mut spec = Node::example(node).spec;
-        spec.version = "0.4.0".into();
         spec.agent_id = agent_id;
-        spec.attributes.insert(crate::model::node::NodeSpec::OPTIONS.into(), "yes".into());
         self.cluster.silent.remove(&spec.name);
         self.cluster.apply(Command::RegisterNode { spec });
     }
@@ -328,7 +332,7 @@ fn a_disk_is_recognized_on_another_node() {
 
 #[test]
 fn a_cache_that_becomes_data_is_kept_from_then_on() {
-    let mut site = Site::new(4);
+    let mut site = Site::new();
     site.run(near("n0", "db", "disposable: true", "replicas: 1"));
     let before = site.cluster.running("db")[0].id;
     site.run(db("n1"));
@@ -386,7 +390,7 @@ fn a_snapshot_does_not_send_a_job_back_to_an_older_copy() {
     assert_eq!(site.nodes("db"), ["n1"]);
 
     // A new cluster only has the listings of the nodes.
-    let mut new = Site { disks: site.disks.clone(), ..Site::new(4) };
+    let mut new = Site { disks: site.disks.clone(), ..Site::new() };
     new.cluster.apply(Command::FoundCluster { cluster_id: 2 });
     new.restore(&snapshot);
     new.list(&on("n0").node);
@@ -399,7 +403,7 @@ fn a_snapshot_does_not_send_a_job_back_to_an_older_copy() {
 
 #[test]
 fn each_replica_stays_with_its_copy_and_unused_ones_are_taken_first() {
-    let mut site = Site::new(4);
+    let mut site = Site::new();
     let replicas = |name: &str, count: u32, node: &str| {
         near(node, name, "per_replica: true", &format!("replicas: {count}"))
     };
@@ -430,7 +434,7 @@ fn each_replica_stays_with_its_copy_and_unused_ones_are_taken_first() {
 
 #[test]
 fn caches_and_system_jobs_bind_nothing_unless_another_job_disagrees() {
-    let mut site = Site::new(4);
+    let mut site = Site::new();
     assert_eq!(site.run(with_data("logs", "", "per: node")).len(), 3);
     let cache = |node| near(node, "cache", "disposable: true", "replicas: 1");
     assert_eq!(site.run(cache("n0")), ["n0"]);
@@ -446,10 +450,10 @@ fn caches_and_system_jobs_bind_nothing_unless_another_job_disagrees() {
 
 #[test]
 fn the_upgrade_moves_nothing_and_finds_the_volumes_of_purged_jobs() {
-    let mut site = Site::new(3);
+    let mut site = Site::of_format(3);
     site.run(db("n0"));
     let before = site.cluster.running("db")[0].id;
-    site.cluster.apply(Command::RaiseFormat { format: 4 });
+    site.cluster.upgrade();
     site.settle();
     assert_eq!(site.cluster.running("db")[0].id, before);
     site.reinstall("n0");
@@ -461,9 +465,9 @@ fn the_upgrade_moves_nothing_and_finds_the_volumes_of_purged_jobs() {
         (&["n0", "n2"], db("n1"), None),
         (&["n0", "n2"], near("n1", "db", "", ""), Some("n1")),
     ] {
-        let mut site = Site::new(3);
+        let mut site = Site::of_format(3);
         nodes.iter().for_each(|node| site.make(&on(node)));
-        site.cluster.apply(Command::RaiseFormat { format: 4 });
+        site.cluster.upgrade();
         site.cluster.submit(spec);
         site.work();
         site.assert_waits("db", &["to list its volumes"]);
@@ -475,10 +479,10 @@ fn the_upgrade_moves_nothing_and_finds_the_volumes_of_purged_jobs() {
 #[test]
 fn a_backup_does_not_stay_on_a_copy_that_its_database_does_not_write() {
     let backup = |node| near(node, "backup", "", "");
-    let mut site = Site::new(3);
+    let mut site = Site::of_format(3);
     site.run(db("n0"));
     assert_eq!(site.run(backup("n2")), ["n2"]);
-    site.cluster.apply(Command::RaiseFormat { format: 4 });
+    site.cluster.upgrade();
     site.settle();
     site.purge("backup");
     site.run(backup("n2"));
@@ -508,19 +512,19 @@ fn a_job_does_not_return_to_its_copy_after_a_move_under_another_name() {
 #[test]
 fn what_the_upgrade_has_found_stays_bound() {
     // A second copy is restored.
-    let mut site = Site::new(3);
+    let mut site = Site::of_format(3);
     site.run(near("n0", "nightly", "", ""));
-    site.cluster.apply(Command::RaiseFormat { format: 4 });
+    site.cluster.upgrade();
     site.settle();
     site.restore_copy("n1");
     site.purge("nightly");
     assert_eq!(site.run(near("n2", "nightly", "", "")), ["n0"]);
 
     // Its node is down meanwhile, and is then removed and installed again.
-    let mut site = Site::new(3);
+    let mut site = Site::of_format(3);
     site.run(db("n0"));
     site.lose("n0");
-    site.cluster.apply(Command::RaiseFormat { format: 4 });
+    site.cluster.upgrade();
     site.cluster.apply(Command::RemoveNode { node: on("n0").node });
     site.reinstall("n0");
     site.settle();
@@ -529,7 +533,7 @@ fn what_the_upgrade_has_found_stays_bound() {
 
 #[test]
 fn replicas_that_share_a_copy_get_their_own_with_per_replica() {
-    let mut site = Site::new(4);
+    let mut site = Site::new();
     let on_one = "replicas: 2, placement: { require: ['node.name == n0'] }";
     site.run(with_data("queue", "", on_one));
     assert_eq!(site.disks.len(), 1);
@@ -542,11 +546,11 @@ fn replicas_that_share_a_copy_get_their_own_with_per_replica() {
 
 #[test]
 fn a_wipe_gives_an_app_from_before_the_upgrade_a_new_copy() {
-    let mut site = Site::new(3);
+    let mut site = Site::of_format(3);
     let app =
         "replicas: 1, legacy_environment: marathon, placement: { require: ['node.name == n0'] }";
     site.run(with_data("app", "", app));
-    site.cluster.apply(Command::RaiseFormat { format: 4 });
+    site.cluster.upgrade();
     site.settle();
     let allocs = vec![site.cluster.running("app")[0].id];
     site.cluster.apply(MarathonChange::Kill { allocs, wipe: true }.into());
@@ -556,7 +560,7 @@ fn a_wipe_gives_an_app_from_before_the_upgrade_a_new_copy() {
 
 #[test]
 fn a_cache_that_is_placed_beside_a_database_does_not_make_its_copy_disposable() {
-    let mut site = Site::new(4);
+    let mut site = Site::new();
     site.cluster.submit(db("n0"));
     site.cluster.step(|_| AllocStatus::Pending);
     assert_eq!(site.run(near("n0", "cache", "disposable: true", "replicas: 1")), ["n0"]);

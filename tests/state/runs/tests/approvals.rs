@@ -17,13 +17,11 @@ steps:
 
 #[test]
 fn passed_does_not_hold_after_an_unanswered_approval_at_any_depth() {
-    for (format, ship) in [(3, "succeeded"), (FORMAT, "skipped")] {
-        let mut played = Played::in_format(format, NESTED);
-        played.start("top", &[]).unwrap();
-        played.wait(Millis::from_secs(2));
-        played.work();
-        assert_eq!(played.steps("top.1"), format!("ask succeeded, ship {ship}, note succeeded"));
-    }
+    let mut played = Played::new(NESTED);
+    played.start("top", &[]).unwrap();
+    played.wait(Millis::from_secs(2));
+    played.work();
+    assert_eq!(played.steps("top.1"), "ask succeeded, ship skipped, note succeeded");
 }
 
 #[test]

@@ -113,7 +113,7 @@ fn a_range_that_cannot_be_run_is_refused() {
 
 #[test]
 fn the_snapshot_of_a_backfill_keeps_its_bytes() {
-    let mut played = Played::in_format(
+    let mut played = Played::of_format(
         3,
         "job: a\ntrigger: { every: 24h, pause_after: 2 }\nconcurrency: db\n\
          outputs: { day: '${{ trigger.date }}' }\n\
@@ -152,21 +152,14 @@ fn events_pass_the_scheduled_time_on() {
     let followers =
         [("report", "completed", "a"), ("mail", "completed", "report"), ("alarm", "failed", "a")];
     let files = DAILY.to_owned() + &followers.map(|(a, b, c)| follower(a, b, c)).concat();
-    for format in [3, FORMAT] {
-        let mut played = Played::in_format(format, &files);
-        played.backfill("2026-06-01..2026-06-02", 1).unwrap();
-        let [first] = played.place_as(["it"]);
-        played.fail(first);
-        played.work();
-        let dates =
-            ["alarm.1", "report.1", "mail.1"].map(|id| played.run(id).trigger["date"].to_string());
-        let wanted = if format == 3 {
-            ["1970-01-01"; 3]
-        } else {
-            ["2026-06-01", "2026-06-02", "2026-06-02"]
-        };
-        assert_eq!(dates, wanted);
-    }
+    let mut played = Played::new(&files);
+    played.backfill("2026-06-01..2026-06-02", 1).unwrap();
+    let [first] = played.place_as(["it"]);
+    played.fail(first);
+    played.work();
+    let dates =
+        ["alarm.1", "report.1", "mail.1"].map(|id| played.run(id).trigger["date"].to_string());
+    assert_eq!(dates, ["2026-06-01", "2026-06-02", "2026-06-02"]);
 }
 
 #[test]
@@ -174,17 +167,16 @@ fn all_of_runs_for_each_time_that_its_jobs_have_backfilled() {
     let steps = "steps: { it: { command: x } }";
     let report = format!("job: a\n{steps}\ntrigger: {{ event: completed, all_of: [load, clean] }}");
     let daily = "{ every: 24h }";
-    for (format, load, clean, backfilled, days) in [
-        (4, daily, daily, &["load", "clean"][..], "1"),
-        (FORMAT, daily, daily, &["load", "clean"][..], "123"),
-        (FORMAT, daily, daily, &["load", "load"][..], ""),
-        (FORMAT, daily, "{ cron: '0 2 * * *' }", &["clean", "load"][..], "123"),
-        (FORMAT, "{ every: 12h }", "{ every: 12h }", &["load", "clean"][..], "112233"),
-        (FORMAT, daily, "{ event: completed, job: load }", &["load"][..], "123"),
+    for (load, clean, backfilled, days) in [
+        (daily, daily, &["load", "clean"][..], "123"),
+        (daily, daily, &["load", "load"][..], ""),
+        (daily, "{ cron: '0 2 * * *' }", &["clean", "load"][..], "123"),
+        ("{ every: 12h }", "{ every: 12h }", &["load", "clean"][..], "112233"),
+        (daily, "{ event: completed, job: load }", &["load"][..], "123"),
     ] {
         let parents = [("load", load), ("clean", clean)]
             .map(|(name, trigger)| format!("job: {name}\n{steps}\ntrigger: {trigger}\n---\n"));
-        let mut played = Played::in_format(format, &(parents.concat() + &report));
+        let mut played = Played::new(&(parents.concat() + &report));
         for name in backfilled {
             let job: JobId = name.parse().unwrap();
             let workflow = played.state.job(&job).unwrap().spec().workflow.clone().unwrap();
@@ -196,7 +188,7 @@ fn all_of_runs_for_each_time_that_its_jobs_have_backfilled() {
         }
         let runs = played.state.runs().of(&"a".parse().unwrap());
         let found: String = runs.map(|run| run.trigger["date"].to_string().split_off(9)).collect();
-        assert_eq!(found, days, "{format}: {load} {clean} {backfilled:?}");
+        assert_eq!(found, days, "{load} {clean} {backfilled:?}");
     }
 }
 
@@ -206,7 +198,7 @@ fn all_of_waits_for_the_same_date_while_both_backfills_run() {
     let parents =
         ["load", "clean"].map(|name| format!("job: {name}\n{keys} {{ every: 24h }}\n---\n"));
     let report = format!("job: a\n{keys} {{ event: completed, all_of: [load, clean] }}");
-    let mut played = Played::in_format(FORMAT, &(parents.concat() + &report));
+    let mut played = Played::new(&(parents.concat() + &report));
     for (name, first) in [("load", "2026-06-01"), ("clean", "2026-06-03")] {
         let job: JobId = name.parse().unwrap();
         let workflow = played.state.job(&job).unwrap().spec().workflow.clone().unwrap();
@@ -232,9 +224,6 @@ fn failed_runs_are_kept_longer_within_a_bound() {
         (outcomes.iter().filter(|it| **it == "failed").count(), outcomes.len())
     };
     let wrong = || Value::from("many");
-    let mut old = Played::in_format(3, file);
-    assert_eq!(start(&mut old, 1, wrong()), (1, 1));
-    assert_eq!(start(&mut old, RUNS_KEPT_PER_JOB, Value::Bool(true)), (0, RUNS_KEPT_PER_JOB));
 
     let mut played = Played::new(file);
     start(&mut played, FAILED_RUNS_KEPT_PER_JOB + 1, wrong());

@@ -165,18 +165,10 @@ fn resources_cost_from_placement_to_the_end_at_the_price_of_then() {
 }
 
 #[test]
-fn nothing_is_stored_without_prices_or_in_format_2() {
-    for format in [2, FORMAT] {
-        let mut played = Played::in_format(
-            format,
-            "{ job: w, steps: { a: { run: x, resources: { cpu: 1 } } } }",
-        );
-        if format == 2 {
-            set_price(&mut played, 4);
-        }
-        played.start("w", &[]).unwrap();
-        assert_eq!((played.work(), testing::budget_rows(&played.state)), (1, 0));
-    }
+fn nothing_is_stored_without_prices() {
+    let mut played = Played::new("{ job: w, steps: { a: { run: x, resources: { cpu: 1 } } } }");
+    played.start("w", &[]).unwrap();
+    assert_eq!((played.work(), testing::budget_rows(&played.state)), (1, 0));
 }
 
 #[test]
@@ -242,20 +234,17 @@ fn a_learned_estimate_does_not_block_a_first_attempt() {
             "{{ job: w, budget: {{ tokens: {limit} }}, steps: {{ a: {{ run: x }}, b: {{ needs: a, run: x }} }} }}"
         )
     };
-    for (format, attempts) in [(3, 0), (FORMAT, 1)] {
-        let mut played = Played::in_format(format, &file(1000));
-        played.start("w", &[]).unwrap();
-        for (step, usage) in [("a", "tokens=50"), ("b", "tokens=900")] {
-            let [attempt] = played.place_as([step]);
-            spend(&mut played, attempt, AllocStatus::Complete, usage);
-        }
-        played.submit(&file(200));
-        played.start("w", &[]).unwrap();
-        let [a] = played.place_as(["a"]);
-        spend(&mut played, a, AllocStatus::Complete, "tokens=50");
-        assert_eq!(played.work(), attempts);
-        assert_eq!(played.outcome("w.2").ends_with("set its estimate"), attempts == 0);
+    let mut played = Played::new(&file(1000));
+    played.start("w", &[]).unwrap();
+    for (step, usage) in [("a", "tokens=50"), ("b", "tokens=900")] {
+        let [attempt] = played.place_as([step]);
+        spend(&mut played, attempt, AllocStatus::Complete, usage);
     }
+    played.submit(&file(200));
+    played.start("w", &[]).unwrap();
+    let [a] = played.place_as(["a"]);
+    spend(&mut played, a, AllocStatus::Complete, "tokens=50");
+    assert_eq!((played.work(), played.outcome("w.2").as_str()), (1, "succeeded"));
 }
 
 #[test]

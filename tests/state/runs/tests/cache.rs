@@ -6,8 +6,11 @@ use super::*;
 use crate::model::access::Digest;
 use crate::model::secret::{SecretId, SecretVersion};
 use crate::model::workflow::{CacheMiss, StepCache};
+use crate::state::format::FORMAT;
 use crate::state::runs::cache::{CacheLookup, CacheOutcome, ResultCheck};
 use crate::state::secrets::SecretChange;
+use crate::tests::bytes_of;
+use crate::tests::golden::golden;
 
 const ONE: &str = "job: a\nsteps: { it: { command: x, artifacts: out, cache: { for: 1h } } }";
 
@@ -207,26 +210,28 @@ fn no_cache_reaches_child_workflows_and_replaces_the_result() {
 
 #[test]
 fn a_result_and_its_files_last_as_long_as_a_run_has_them() {
-    let mut played = Played::in_format(3, ONE);
-    played.start_cached("a");
-    let [attempt] = played.place_as(["it"]);
-    played.succeed(attempt);
-    played.start_cached("a");
-    let first = played.run("a.1").id.clone();
-    let second = played.run("a.2");
-    testing::remove_run(&mut played.state, &first);
-    let cache = played.state.runs().cache();
-    let alias = second.cell(0, 0).unwrap().artifacts_id();
-    assert!(cache.needs_files_of(&first));
-    assert_eq!(cache.origin_of(second.id.clone(), alias.unwrap()), (first.clone(), attempt));
-    played.start("a", &[]).unwrap();
-    played.look_up(0, Some(&CacheMiss::FilesMissing(first.clone())));
-    assert_eq!(played.cache_message("a.3", 0), "cache miss: the artifacts of a.1 are missing");
-    let mut bytes = Vec::new();
-    snapshot::write(&played.state, &mut bytes).unwrap();
-    crate::tests::golden::golden("snapshot-step-cache-v1.bin", &bytes);
-    testing::remove_run(&mut played.state, &second.id);
-    assert!(!played.state.runs().cache().needs_files_of(&first));
+    for format in [3, FORMAT] {
+        let mut played = Played::of_format(format, ONE);
+        played.start_cached("a");
+        let [attempt] = played.place_as(["it"]);
+        played.succeed(attempt);
+        played.start_cached("a");
+        let first = played.run("a.1").id.clone();
+        let second = played.run("a.2");
+        testing::remove_run(&mut played.state, &first);
+        let cache = played.state.runs().cache();
+        let alias = second.cell(0, 0).unwrap().artifacts_id();
+        assert!(cache.needs_files_of(&first));
+        assert_eq!(cache.origin_of(second.id.clone(), alias.unwrap()), (first.clone(), attempt));
+        played.start("a", &[]).unwrap();
+        played.look_up(0, Some(&CacheMiss::FilesMissing(first.clone())));
+        assert_eq!(played.cache_message("a.3", 0), "cache miss: the artifacts of a.1 are missing");
+        if format == 3 {
+            golden("snapshot-step-cache-v1.bin", &bytes_of(&played.state));
+        }
+        testing::remove_run(&mut played.state, &second.id);
+        assert!(!played.state.runs().cache().needs_files_of(&first));
+    }
 }
 
 #[test]

@@ -100,13 +100,13 @@ fn a_timeout_or_a_cancel_stops_the_batch_job_and_a_paused_run_waits() {
 }
 
 #[test]
-fn a_run_of_format_2_finishes_in_format_3() {
-    let mut played = Played::in_format(2, DAILY);
+fn a_run_of_format_2_finishes_after_the_upgrade() {
+    let mut played = Played::of_format(2, DAILY);
     played.submit(RELEASE);
     played.start_day("mon");
     played.start("release", &[("ship", Value::Bool(false))]).unwrap();
     let [build] = played.place_as(["build"]);
-    played.apply(Command::RaiseFormat { format: FORMAT });
+    played.apply(Command::RaiseFormat { format: crate::format::FORMAT });
     played.start_day("tue");
     assert_eq!([(); 2].map(|()| played.load(AllocStatus::Complete)), ["mon", "tue"]);
     played.report(build, AllocStatus::Complete, &[("digest", "abc")]);

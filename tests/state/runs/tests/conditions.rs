@@ -143,14 +143,10 @@ fn the_smallest_max_in_a_group_holds() {
 }
 
 #[test]
-fn long_numbers_are_exact_from_format_4_on() {
+fn long_numbers_are_exact() {
     let file = "job: a\ninputs: { a: number, b: number }\nsteps:\n  \
                 differ: { when: inputs.a != inputs.b, command: x, outputs: { n: number } }\n";
     let inputs = |b: &str| [("a", "1700000000000000001".into()), ("b", b.into())];
-    let mut older = Played::in_format(3, file);
-    older.start("a", &inputs("1700000000000000002")).unwrap();
-    assert_eq!(older.steps("a.1"), "differ skipped");
-    older.start("a", &inputs("9999999999999999999")).unwrap();
 
     let mut played = Played::new(file);
     let why = played.start("a", &inputs("9999999999999999999")).unwrap_err().message;

@@ -2,12 +2,19 @@
 
 use super::*;
 use crate::model::workflow::StepQuestion;
+use crate::state::format::FORMAT;
+use crate::tests::bytes_of;
+use crate::tests::golden::golden;
 
 /// A run whose only step was placed.
 fn started(keys: &str) -> (Played, AllocId) {
+    started_in(Played::new, keys)
+}
+
+fn started_in(cluster: impl Fn(&str) -> Played, keys: &str) -> (Played, AllocId) {
     let questions = "size: { type: number, default: 5, timeout: 1m }, name: { timeout: 2h }";
     let step = format!("run: x, timeout: 1h, questions: {{ {questions} }}, {keys}");
-    let mut played = Played::in_format(3, &format!("job: a\nsteps: {{ it: {{ {step} }} }}"));
+    let mut played = cluster(&format!("job: a\nsteps: {{ it: {{ {step} }} }}"));
     played.start("a", &[]).unwrap();
     let alloc = played.place()[0];
     (played, alloc)
@@ -80,21 +87,25 @@ fn a_question_ends_once_and_keeps_the_timeout_of_its_step() {
 #[test]
 fn a_cell_is_answered_by_its_label_and_shares_a_network_with_its_services() {
     let services = "services: { db: { image: 'db:${{ matrix.v }}' }, mq: { image: mq } }";
-    let (mut played, alloc) = started(&format!("image: a, matrix: {{ v: [17] }}, {services}"));
-    let tasks = &played.state.spec_of(played.state.alloc(alloc).unwrap()).unwrap().tasks;
-    assert_eq!((tasks[1].image().unwrap().0, tasks[1].command.len()), ("db:17", 0));
-    assert_eq!(tasks[1].options.extra_hosts, ["db:127.0.0.1", "mq:127.0.0.1"]);
-    let shares = |task: usize| tasks[task].options.network_of.as_ref() == Some(&tasks[1].name);
-    assert_eq!([0, 1, 2].map(shares), [true, false, true]);
+    for format in [3, FORMAT] {
+        let cluster = |file: &str| Played::of_format(format, file);
+        let (mut played, alloc) =
+            started_in(cluster, &format!("image: a, matrix: {{ v: [17] }}, {services}"));
+        let tasks = &played.state.spec_of(played.state.alloc(alloc).unwrap()).unwrap().tasks;
+        assert_eq!((tasks[1].image().unwrap().0, tasks[1].command.len()), ("db:17", 0));
+        assert_eq!(tasks[1].options.extra_hosts, ["db:127.0.0.1", "mq:127.0.0.1"]);
+        let shares = |task: usize| tasks[task].options.network_of.as_ref() == Some(&tasks[1].name);
+        assert_eq!([0, 1, 2].map(shares), [true, false, true]);
 
-    ask(&mut played, alloc, 1, "name");
-    assert_eq!(refusal(&mut played, "it", "name", "x"), Some(RejectedCode::Invalid));
-    assert_eq!(refusal(&mut played, "it.0", "name", "x"), None);
-    ask(&mut played, alloc, 2, "size");
-    played.submit("job: b\nsteps: { it: { image: a, run: x, warm: true } }");
-    let mut bytes = Vec::new();
-    snapshot::write(&played.state, &mut bytes).unwrap();
-    crate::tests::golden::golden("snapshot-step-options-v1.bin", &bytes);
+        ask(&mut played, alloc, 1, "name");
+        assert_eq!(refusal(&mut played, "it", "name", "x"), Some(RejectedCode::Invalid));
+        assert_eq!(refusal(&mut played, "it.0", "name", "x"), None);
+        ask(&mut played, alloc, 2, "size");
+        played.submit("job: b\nsteps: { it: { image: a, run: x, warm: true } }");
+        if format == 3 {
+            golden("snapshot-step-options-v1.bin", &bytes_of(&played.state));
+        }
+    }
 }
 
 #[test]

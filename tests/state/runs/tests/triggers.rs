@@ -250,14 +250,13 @@ fn all_of_waits_for_each_job_since_the_last_run() {
 }
 
 #[test]
-fn all_of_is_checked_and_needs_format_4() {
+fn all_of_is_checked() {
     use crate::jobfile::{Format, read, writer};
     let job =
         |trigger: &str| read(&format!("job: a\ncommand: x\ntrigger: {trigger}"), Format::Yaml);
     let valid = "{ event: completed, all_of: [b, c] }";
-    for (trigger, is_new) in [(valid, true), ("[]", false)] {
+    for trigger in [valid, "[]"] {
         let jobs = job(trigger).unwrap();
-        assert_eq!(jobs[0].needs_format_4(), is_new);
         assert_eq!(read(&writer::redacted(&jobs[0]).to_string(), Format::Yaml), Ok(jobs));
     }
     for trigger in [

@@ -12,14 +12,13 @@ use orch_planner::{PlanInputs, PlanScope, plan};
 use orch_view::source::SourceRow;
 
 use crate::model::allocation::{AllocStatus, Allocation, Health, TaskState};
-use crate::model::capability::Capabilities;
 use crate::model::job::JobSpec;
 use crate::model::node::Node;
 use crate::model::source::{SourceCommit, SourceId, SourceSpec, SyncRecord, SyncState};
 use crate::model::time::{Millis, Timestamp};
 use crate::sources::{ItemWrite, Source, SourceAction, SyncFence, SyncStep};
 use crate::tests::{id, report};
-use crate::{Command, Rejected, Reply, Stamp, State, format};
+use crate::{Command, Rejected, Reply, Stamp, State};
 
 pub(super) const STAGING: &str = "default/staging";
 /// It takes what has soaked in [`STAGING`], and has no files.
@@ -73,10 +72,7 @@ pub(super) struct Cluster {
 impl Cluster {
     pub(super) fn new() -> Self {
         let mut cluster = Self { now: Timestamp(1_000_000), ..Self::default() };
-        cluster.apply(Command::RaiseFormat { format: format::FORMAT }).unwrap();
-        let mut spec = Node::example("n1").spec;
-        spec.capabilities = Some(Capabilities::of_agent());
-        cluster.apply(Command::RegisterNode { spec }).unwrap();
+        cluster.apply(Command::RegisterNode { spec: Node::example("n1").spec }).unwrap();
         let staging = SourceSpec { prune: true, ..SourceSpec::default() };
         let after = Some(source_id(STAGING));
         let production = SourceSpec { after, soak: Millis::from_secs(60), ..SourceSpec::default() };

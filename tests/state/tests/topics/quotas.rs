@@ -1,6 +1,7 @@
-//! The project that acts pays. Format 3 has to keep its results.
+//! The project that acts pays.
 
 use super::*;
+use crate::tests::{of_format, upgrade};
 use crate::topics::TopicLimit;
 
 fn quota(name: &str, bytes: u64) -> Command {
@@ -22,14 +23,17 @@ fn let_billing_publish(shop: &mut Shop) {
 
 #[test]
 fn a_subscriber_that_reads_nothing_does_not_stop_the_owner() {
-    for (format, expected) in [(3, Err(TopicErrorKind::Quota)), (4, Ok((301, false)))] {
-        let mut shop = Shop::in_format(format, plain(), once());
+    // Format 3 has let the owner pay for it.
+    for (start, expected) in
+        [(of_format(3), Err(TopicErrorKind::Quota)), (State::default(), Ok((301, false)))]
+    {
+        let mut shop = Shop::on(start, plain(), once());
         shop.apply(quota("shop", 120_000));
         shop.apply(publishes("shop", 300, 0));
         shop.grant_billing();
         shop.apply(subscribe("billing", once()));
         assert_eq!(shop.publish(keyed("a")), expected);
-        shop.apply(Command::RaiseFormat { format: 4 });
+        upgrade(&mut shop.0);
         shop.wait(1);
         assert!(shop.publish(keyed("a")).is_ok());
     }
@@ -37,7 +41,7 @@ fn a_subscriber_that_reads_nothing_does_not_stop_the_owner() {
 
 #[test]
 fn a_subscriber_without_quota_still_gets_every_message() {
-    let mut shop = Shop::in_format(4, plain(), once());
+    let mut shop = Shop::new(plain(), once());
     shop.grant_billing();
     shop.apply(quota("billing", 1));
     shop.apply(subscribe("billing", SubscriptionSpec { auto_ack: true, ..jetstream() }));
@@ -57,24 +61,22 @@ fn a_subscriber_without_quota_still_gets_every_message() {
 
 #[test]
 fn a_publisher_uses_its_own_quota_and_its_refusals_are_counted() {
-    for (format, refused) in [(3, None), (4, Some(11))] {
-        let mut shop = Shop::in_format(format, plain(), once());
-        shop.apply(quota("shop", 100_000));
-        let_billing_publish(&mut shop);
-        shop.apply(quota("billing", 100_000));
-        shop.apply(publishes("billing", 20, 10_000));
-        shop.reload();
-        assert_eq!(shop.topic().refusals.as_ref().map(|all| all.count), refused);
-        let rights = [TopicRight::Publish].into();
-        shop.apply(TopicChange::Revoke { topic: topic(), from: project("billing"), rights }.into());
-        let large = Message { body: vec![0; 10_000].into(), ..Message::default() };
-        assert_eq!(shop.publish(large).is_ok(), format == 4);
-    }
+    let mut shop = Shop::new(plain(), once());
+    shop.apply(quota("shop", 100_000));
+    let_billing_publish(&mut shop);
+    shop.apply(quota("billing", 100_000));
+    shop.apply(publishes("billing", 20, 10_000));
+    shop.reload();
+    assert_eq!(shop.topic().refusals.as_ref().map(|all| all.count), Some(11));
+    let rights = [TopicRight::Publish].into();
+    shop.apply(TopicChange::Revoke { topic: topic(), from: project("billing"), rights }.into());
+    let large = Message { body: vec![0; 10_000].into(), ..Message::default() };
+    assert!(shop.publish(large).is_ok());
 }
 
 #[test]
 fn a_new_project_has_neither_the_ids_nor_the_bytes_of_a_deleted_one() {
-    let mut shop = Shop::in_format(4, plain(), once());
+    let mut shop = Shop::new(plain(), once());
     let message = Arc::new(Message { id: Some("1".into()), ..Message::default() });
     for seq in 1..=2 {
         let_billing_publish(&mut shop);
@@ -89,7 +91,7 @@ fn a_new_project_has_neither_the_ids_nor_the_bytes_of_a_deleted_one() {
 
 #[test]
 fn a_project_leaves_the_others_their_share_of_the_clusters_limit() {
-    let mut shop = Shop::in_format(4, plain(), once());
+    let mut shop = Shop::new(plain(), once());
     let_billing_publish(&mut shop);
     shop.apply(TopicChange::SetLimit { bytes: 1 << 20 }.into());
     shop.apply(publishes("shop", 110, 10_000));

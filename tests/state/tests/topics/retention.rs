@@ -1,6 +1,7 @@
-//! When messages and subscriptions are removed. Format 3 has to keep its results.
+//! When messages and subscriptions are removed.
 
 use super::*;
+use crate::tests::{of_format, upgrade};
 
 fn retaining(retention: TopicRetention) -> TopicSpec {
     TopicSpec { retention, ..plain() }
@@ -16,11 +17,9 @@ fn however_a_subscription_ends_what_the_others_have_acknowledged_is_removed() {
         (Command::ChangeProject { project: project("billing"), change }, None),
         (maintain(), Some(Millis(8000))),
     ];
-    let queue = TopicRetention::WorkQueue;
-    let interest = TopicRetention::Interest;
-    for (format, retention, left) in [(3, queue, 2), (4, queue, 1), (4, interest, 1)] {
+    for retention in [TopicRetention::WorkQueue, TopicRetention::Interest] {
         for (end, idle_timeout) in ends.clone() {
-            let mut shop = Shop::in_format(format, retaining(retention), once());
+            let mut shop = Shop::new(retaining(retention), once());
             shop.grant_billing();
             shop.apply(subscribe("billing", SubscriptionSpec { idle_timeout, ..once() }));
             shop.publish_keys(&["a", "b"]);
@@ -30,7 +29,7 @@ fn however_a_subscription_ends_what_the_others_have_acknowledged_is_removed() {
             assert_eq!(shop.topic().count(), 2);
             shop.apply(end.clone());
             shop.wait(8);
-            assert_eq!(shop.topic().count(), left, "{end:?}");
+            assert_eq!(shop.topic().count(), 1, "{end:?}");
         }
     }
 }
@@ -44,10 +43,9 @@ fn a_full_queue_names_the_subscription_that_fills_it_to_those_who_may_see_it() {
         );
         shop.topic().refusals.as_ref().unwrap().reason.clone()
     };
-    let queue = TopicRetention::WorkQueue;
-    for (format, retention) in [(4, queue), (5, queue), (5, TopicRetention::Interest)] {
+    for retention in [TopicRetention::WorkQueue, TopicRetention::Interest] {
         let spec = TopicSpec { max_messages: Some(1), ..retaining(retention) };
-        let mut shop = Shop::in_format(format, spec, once());
+        let mut shop = Shop::new(spec, once());
         shop.grant_billing();
         shop.apply(subscribe("billing", once()));
         testing::ensure_project(&mut shop.0, &project("till"), Timestamp(1));
@@ -55,36 +53,29 @@ fn a_full_queue_names_the_subscription_that_fills_it_to_those_who_may_see_it() {
         shop.apply(TopicChange::Grant { topic: topic(), to: project("till"), rights }.into());
         shop.publish_keys(&["a"]);
         let plain = refusal(&mut shop, "shop");
-        let remedy = if format == 4 { "; raise its limit, " } else { "; raise max_msgs with a" };
-        assert!(plain.contains(remedy), "{plain}");
+        assert!(plain.contains("; raise max_msgs with a"), "{plain}");
         let [first] = shop.pull([1]);
         shop.settle(first, Settlement::Ack);
         let own = refusal(&mut shop, "shop");
-        if format == 4 {
-            assert_eq!(own, plain);
-        } else {
-            assert!(own.ends_with("orch topic rm shop/orders --as billing/worker"), "{own}");
-        }
+        assert!(own.ends_with("orch topic rm shop/orders --as billing/worker"), "{own}");
         assert!(!refusal(&mut shop, "till").contains("billing"));
     }
 }
 
 #[test]
 fn the_refusal_of_a_large_message_names_its_limit() {
-    for (format, remedy) in [(4, "raise its limit"), (5, "raise max_msg_size with")] {
-        let spec = TopicSpec { max_message_bytes: Some(1), ..plain() };
-        let mut shop = Shop::in_format(format, spec, once());
-        let message = Message { body: "long".into(), ..Message::default() };
-        assert_eq!(shop.publish(message), Err(TopicErrorKind::TooLarge));
-        let reason = &shop.topic().refusals.as_ref().unwrap().reason;
-        assert!(reason.contains(remedy), "{reason}");
-    }
+    let spec = TopicSpec { max_message_bytes: Some(1), ..plain() };
+    let mut shop = Shop::new(spec, once());
+    let message = Message { body: "long".into(), ..Message::default() };
+    assert_eq!(shop.publish(message), Err(TopicErrorKind::TooLarge));
+    let reason = &shop.topic().refusals.as_ref().unwrap().reason;
+    assert!(reason.contains("raise max_msg_size with"), "{reason}");
 }
 
 #[test]
 fn removing_dead_letters_frees_a_work_queue() {
     let spec = TopicSpec { max_messages: Some(2), ..retaining(TopicRetention::WorkQueue) };
-    let mut shop = Shop::in_format(4, spec, once());
+    let mut shop = Shop::new(spec, once());
     shop.publish_keys(&["a", "b"]);
     let [first] = shop.pull([1]);
     shop.settle(first, nack());
@@ -96,36 +87,32 @@ fn removing_dead_letters_frees_a_work_queue() {
 
 #[test]
 fn a_stored_consumer_keeps_a_strict_order_after_the_upgrade() {
-    for (format, available) in [(3, 1), (4, 0)] {
-        let mut shop = Shop::new(plain(), SubscriptionSpec { max_deliver: None, ..once() });
-        shop.publish_keys(&["a", "b"]);
-        let [first] = shop.pull([1]);
-        shop.apply(Command::RaiseFormat { format });
-        shop.settle(first, Settlement::Nack { delay: Millis(5000), reason: String::new() });
-        assert_eq!(shop.worker().available(), available);
-        shop.wait(5);
-        shop.pull([1]);
-    }
+    let mut shop =
+        Shop::on(of_format(3), plain(), SubscriptionSpec { max_deliver: None, ..once() });
+    shop.publish_keys(&["a", "b"]);
+    let [first] = shop.pull([1]);
+    upgrade(&mut shop.0);
+    shop.settle(first, Settlement::Nack { delay: Millis(5000), reason: String::new() });
+    assert_eq!(shop.worker().available(), 0);
+    shop.wait(5);
+    shop.pull([1]);
 }
 
 #[test]
 fn an_ephemeral_consumer_outlasts_a_time_without_a_leader() {
-    for format in [3, 4] {
-        let idle_timeout = Some(Millis(5000));
-        let mut shop =
-            Shop::in_format(format, plain(), SubscriptionSpec { idle_timeout, ..once() });
-        run(&mut shop.0, vec![Command::Continue; 20]);
-        shop.wait(3);
-        assert_eq!(shop.op("shop", pull_op()).is_ok(), format == 4);
-        shop.wait(6);
-        assert_eq!(shop.topic().subscriptions().count(), 0);
-    }
+    let idle_timeout = Some(Millis(5000));
+    let mut shop = Shop::new(plain(), SubscriptionSpec { idle_timeout, ..once() });
+    run(&mut shop.0, vec![Command::Continue; 20]);
+    shop.wait(3);
+    assert!(shop.op("shop", pull_op()).is_ok());
+    shop.wait(6);
+    assert_eq!(shop.topic().subscriptions().count(), 0);
 }
 
 #[test]
 fn work_is_bounded_for_a_new_filter_a_limit_of_subjects_and_lost_interest() {
     let interest = || retaining(TopicRetention::Interest);
-    let mut full = Shop::in_format(4, interest(), jetstream());
+    let mut full = Shop::new(interest(), jetstream());
     run(&mut full.0, vec![batch("shop", vec![TopicOp::Publish(Arc::default()); 1000]); 10]);
     full.publish(Message { subject: "orders.rare".to_owned(), ..keyed("b") }).unwrap();
     for (change, left) in [

@@ -20,7 +20,7 @@ fn unsubscribe() -> Command {
 
 /// 10,000 messages of one subject, more than one entry can index, and then one of `rare`.
 fn large() -> Shop {
-    let mut shop = Shop::in_format(5, plain(), jetstream());
+    let mut shop = Shop::new(plain(), jetstream());
     shop.apply(unsubscribe());
     for _ in 0..10 {
         shop.apply(batch("shop", vec![TopicOp::Publish(Arc::new(about("x"))); 1000]));
@@ -33,7 +33,7 @@ fn large() -> Shop {
 fn a_full_subject_refuses_new_tasks_and_keeps_the_confirmed_one() {
     let spec = TopicSpec { retention: TopicRetention::WorkQueue, ..one_per_subject() };
     assert!(TopicSpec { on_full: OnFull::DropOldest, ..spec.clone() }.check().is_err());
-    let mut shop = Shop::in_format(5, spec, jetstream());
+    let mut shop = Shop::new(spec, jetstream());
     publish_all(&mut shop, &["x", "y"]);
     shop.reload();
     assert_eq!(shop.publish(about("x")), Err(TopicErrorKind::FullSubject));
@@ -47,7 +47,7 @@ fn a_full_subject_refuses_new_tasks_and_keeps_the_confirmed_one() {
 
 #[test]
 fn a_publish_can_expect_the_last_stored_message_of_its_subject() {
-    let mut shop = Shop::in_format(5, plain(), jetstream());
+    let mut shop = Shop::new(plain(), jetstream());
     publish_all(&mut shop, &["x", "y", "x"]);
     assert_eq!(shop.publish(after("x", 1)), Err(TopicErrorKind::WrongSequence(3)));
     assert_eq!(shop.publish(after("z", 3)), Err(TopicErrorKind::WrongSequence(0)));
@@ -90,7 +90,7 @@ fn a_condition_and_what_follows_it_wait_for_the_index_of_subjects() {
 fn a_new_filter_finds_the_last_messages_that_the_first_one_has_passed_over() {
     let filtered =
         |filter: &str| SubscriptionSpec { filters: vec![filter.to_owned()], ..last_per_subject() };
-    let mut shop = Shop::in_format(5, plain(), jetstream());
+    let mut shop = Shop::new(plain(), jetstream());
     shop.apply(unsubscribe());
     publish_all(&mut shop, &["x", "x", "y", "y"]);
     shop.apply(subscribe("shop", filtered("orders.y")));
@@ -100,7 +100,7 @@ fn a_new_filter_finds_the_last_messages_that_the_first_one_has_passed_over() {
 
 #[test]
 fn a_subscription_starts_with_what_was_the_last_of_each_subject() {
-    let mut shop = Shop::in_format(5, plain(), jetstream());
+    let mut shop = Shop::new(plain(), jetstream());
     shop.apply(unsubscribe());
     publish_all(&mut shop, &["x", "x", "y", "x", "z", "z", "y"]);
     shop.apply(subscribe("shop", last_per_subject()));

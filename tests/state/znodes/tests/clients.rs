@@ -290,15 +290,12 @@ fn names_of_what_is_gone_are_not_kept_without_end() {
     assert_eq!(world.tree().changes_since(newest).unwrap().count(), 100);
 }
 
-/// Only in the format that all servers know it from.
 #[test]
 fn what_exists_is_for_those_who_may_read_it() {
     let mut world = World::new();
     let private = [Acl { perms: PERM_ALL, id: id("digest", "alice:hash") }];
     world.ask(Op::Create, create("/closed", 0, &private)).unwrap();
     let exists = WatchRequest { path: "/closed", watch: false }.to_bytes();
-    assert!(world.ask(Op::Exists, exists.clone()).is_ok());
-    world.run(Command::RaiseFormat { format: 2 });
     assert_eq!(world.ask(Op::Exists, exists.clone()), Err(ErrorCode::NoAuth));
     let alice = ZkCaller { ids: vec![id("digest", "alice:hash")], ..world.caller.clone() };
     assert!(world.ask_as(alice, Op::Exists, exists).is_ok());

@@ -402,14 +402,6 @@ fn two_copies_differ_where_anything_does() {
     assert_eq!(tree.difference(&other.import().tree), None);
 }
 
-/// All servers know the newest format from now on.
-fn raise_format(imports: &mut Imports) {
-    imports.index += 1;
-    let stamp = Stamp { index: imports.index, at: Timestamp(1_000 * imports.index) };
-    let raise = Command::RaiseFormat { format: crate::state::format::FORMAT };
-    imports.state.apply(stamp, &raise.into()).reply.unwrap();
-}
-
 #[test]
 fn a_comparison_corrects_when_a_znode_last_lost_a_child() {
     let ours = Imports::copied(true, false);
@@ -422,9 +414,6 @@ fn a_comparison_corrects_when_a_znode_last_lost_a_child() {
     let mut ours = ours;
     let corrects =
         |pzxids| ZkImportStep::Compared { generation: G, zxid: S + 1, difference: None, pzxids };
-    let command = |step| Command::ImportZk { name: "move".into(), step: Box::new(step) };
-    assert_eq!(command(corrects(found.pzxids.clone())).format(), 2);
-    assert_eq!(command(corrects(Vec::new())).format(), 1);
     ours.takes(corrects(found.pzxids));
     assert_eq!(ours.import().tree.difference(&theirs.import().tree), None);
     // An older one, or one of a znode that is gone, changes nothing.
@@ -433,21 +422,19 @@ fn a_comparison_corrects_when_a_znode_last_lost_a_child() {
 }
 
 #[test]
-fn what_release_0_1_0_refused_is_taken_once_all_servers_know_it() {
+fn an_import_takes_all_names_that_ensembles_have() {
     let mut imports = Imports::default();
     imports.takes(start(true, false));
     let [first, second] = rows();
     imports.takes(chunk(0, first));
     imports.takes(chunk(1, second));
     let odd = node("/app/del\u{7f}", b"", -1, owned(0));
-    imports.refuses(chunk(2, odd.clone()), RejectedCode::Invalid);
-    raise_format(&mut imports);
     imports.takes(chunk(2, odd));
     imports.refuses(chunk(3, node("/app/\0", b"", -1, owned(0))), RejectedCode::Invalid);
 }
 
 #[test]
-fn digests_of_latin_letters_count_once_all_servers_know_them() {
+fn digests_of_latin_letters_count() {
     let mut imports = Imports::copied(true, false);
     let txn = || made("/größe", CreateKind::Persistent, 1);
     let mut copy = imports.import().clone();
@@ -455,10 +442,7 @@ fn digests_of_latin_letters_count_once_all_servers_know_them() {
     let digest = copy.tree.digest_latin1();
     assert!(digest != copy.tree.digest() && digest != copy.tree.digest_ascii());
     imports.takes(behind(0, transaction(1, txn(), Some(digest))));
-    assert_eq!((imports.status().proven, imports.status().mismatches), (0, 1));
-    raise_format(&mut imports);
-    imports.takes(behind(1, transaction(2, Txn::Error(-101), Some(digest))));
-    assert_eq!((imports.status().proven, imports.status().mismatches), (1, 1));
+    assert_eq!((imports.status().proven, imports.status().mismatches), (1, 0));
 }
 
 #[test]

@@ -1,11 +1,10 @@
-//! What a cutover, a rollback and a restore do to sessions and to the server list, from format 3 on.
+//! What a cutover, a rollback and a restore do to sessions and to the server list.
 
 use super::imports::{S, SESSION, chunk, copied, cut_over, merge, node, rows, start};
 use super::*;
 use crate::jute::StatPersisted;
 use crate::jute::request::{MultiOp, MultiRequest};
 use crate::model::time::Millis;
-use crate::state::secrets::SecretChange;
 use crate::state::znodes::{
     CONFIG, ZkExisting, ZkImportPhase, ZkImportStep, ZkMember, imported_password,
 };
@@ -15,12 +14,9 @@ const LIST: &[u8] = b"server.1=zk1:2888:3888:participant\nversion=0";
 const EPHEMERAL: i32 = 1;
 
 impl World {
-    /// Without a session. The next entry has the index 1, as the steps of `imports` expect.
-    fn of_format_3() -> Self {
-        let mut world =
-            Self { state: State::default(), index: 0, now: 1_000, caller: ZkCaller::default() };
-        world.run(Command::RaiseFormat { format: 3 });
-        Self { index: 0, ..world }
+    /// The next entry has the index 1, as the steps of `imports` expect.
+    fn without_session() -> Self {
+        Self { state: State::default(), index: 0, now: 1_000, caller: ZkCaller::default() }
     }
 
     fn step(&mut self, step: ZkImportStep) {
@@ -29,7 +25,7 @@ impl World {
 
     /// Follows an ensemble with this server list.
     fn following(list: Option<&[u8]>) -> Self {
-        let mut world = Self::of_format_3();
+        let mut world = Self::without_session();
         world.step(start(true, false));
         let own = |path, data| node(path, data, -1, StatPersisted::default());
         let list = list.map(|list| own(CONFIG, list)).unwrap_or_default();
@@ -83,7 +79,7 @@ impl World {
 #[test]
 fn a_restore_that_changes_znodes_ends_all_sessions_and_hands_out_no_lock_early() {
     for holder_returns in [true, false] {
-        let mut world = World::of_format_3();
+        let mut world = World::without_session();
         let first = world.open();
         let second = world.open();
         world.caller = first.clone();
@@ -129,7 +125,7 @@ fn a_restore_that_changes_znodes_ends_all_sessions_and_hands_out_no_lock_early()
 
 #[test]
 fn a_restore_of_the_same_znodes_keeps_all_sessions() {
-    let mut world = World::of_format_3();
+    let mut world = World::without_session();
     world.caller = world.open();
     world.create("/lock", EPHEMERAL).unwrap();
     let saved = world.save();
@@ -146,7 +142,7 @@ fn a_restore_of_the_same_znodes_keeps_all_sessions() {
 
 #[test]
 fn a_restore_does_not_take_a_migration_back() {
-    let mut copying = World::of_format_3();
+    let mut copying = World::without_session();
     copying.step(start(true, false));
     let mut world = World::following(Some(LIST));
     let following = world.save();
@@ -230,24 +226,4 @@ fn the_server_list_is_the_ensembles_after_the_cutover_and_after_a_rollback() {
         tree::assert_whole(back);
         assert_eq!(config(back), config(&copy));
     }
-}
-
-#[test]
-fn older_servers_never_get_what_they_would_apply_otherwise() {
-    let step = |step| Command::ImportZk { name: "move".into(), step: Box::new(step) };
-    for is_new in [false, true] {
-        let length = 0;
-        let checksum = 0;
-        let keep_zk = is_new;
-        let grace = is_new.then_some(Millis(0));
-        for command in [
-            Command::RestoreCommit { length, checksum, keep_zk },
-            SecretChange::RestoreWithoutKeys { length, checksum, keep_zk }.into(),
-            step(ZkImportStep::CutOver { at: S, attempt: None, grace }),
-        ] {
-            assert_eq!(command.format() == 3, is_new, "{command:?}");
-        }
-    }
-    let settings = ZkImportStep::SourceSettings { settings: Default::default(), observed: false };
-    assert_eq!(step(settings).format(), 3);
 }

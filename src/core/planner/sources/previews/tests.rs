@@ -44,7 +44,6 @@ impl Fixture {
     /// With a preview of `pr/1`.
     fn start() -> Self {
         let mut fixture = Self { state: State::default(), now: Timestamp(1) };
-        assert!(fixture.apply(Command::RaiseFormat { format: 3 }));
         assert!(fixture.apply(put("").on(&parent())));
         assert_eq!(fixture.poll("main=a other=a pr/1=a"), "pr/1");
         fixture
@@ -144,48 +143,41 @@ fn previews_stay_while_their_source_is_suspended_and_end_with_it() {
 
 #[test]
 fn a_dropped_schedule_is_removed_by_a_sync_or_else_its_workflow_is_stopped() {
-    for format in [4, 5] {
-        let mut fixture = Fixture::start();
-        assert!(fixture.apply(Command::RaiseFormat { format }));
-        let own = SourceId { project: project("pr/1"), ..parent() };
-        let mut spec = SourceSpec::clone(&fixture.state.sources().get(&parent()).unwrap().spec);
-        spec.previews.as_mut().unwrap().schedules = true;
-        assert!(fixture.apply(SourceAction::Put(spec.into()).on(&parent())));
-        fixture.poll("main=a pr/1=a");
-        let text = "{ job: a, image: x, trigger: { every: 1h } }";
-        let mut job = read(text, Format::Yaml).unwrap().remove(0);
-        job.project = own.project.clone();
-        let write = ItemWrite::put(ItemContent::Job(job.into()));
-        fixture.state.try_item_write(&own, &write, fixture.now).unwrap();
-        let record = |fixture: &mut Fixture, number, state| {
-            let commit = SourceCommit { id: "a".into(), ..Default::default() }.into();
-            let record = SyncRecord { number, commit, state, ..Default::default() };
-            let observe = SyncStep::Observe { head: Some("a".into()), error: None };
-            for step in [observe, SyncStep::Record(record.into())] {
-                let epoch = fixture.state.sources().get(&own).unwrap().epoch;
-                assert!(
-                    fixture.apply(SourceAction::Step(SyncFence { term: 1, epoch }, step).on(&own))
-                );
-            }
-        };
-        let stops =
-            |fixture: &Fixture| preview_revocations(&fixture.state, &own, fixture.now).len();
-        record(&mut fixture, 1, SyncState::Applied);
-        assert_eq!(stops(&fixture), 0);
+    let mut fixture = Fixture::start();
+    let own = SourceId { project: project("pr/1"), ..parent() };
+    let mut spec = SourceSpec::clone(&fixture.state.sources().get(&parent()).unwrap().spec);
+    spec.previews.as_mut().unwrap().schedules = true;
+    assert!(fixture.apply(SourceAction::Put(spec.into()).on(&parent())));
+    fixture.poll("main=a pr/1=a");
+    let text = "{ job: a, image: x, trigger: { every: 1h } }";
+    let mut job = read(text, Format::Yaml).unwrap().remove(0);
+    job.project = own.project.clone();
+    let write = ItemWrite::put(ItemContent::Job(job.into()));
+    fixture.state.try_item_write(&own, &write, fixture.now).unwrap();
+    let record = |fixture: &mut Fixture, number, state| {
+        let commit = SourceCommit { id: "a".into(), ..Default::default() }.into();
+        let record = SyncRecord { number, commit, state, ..Default::default() };
+        let observe = SyncStep::Observe { head: Some("a".into()), error: None };
+        for step in [observe, SyncStep::Record(record.into())] {
+            let epoch = fixture.state.sources().get(&own).unwrap().epoch;
+            assert!(fixture.apply(SourceAction::Step(SyncFence { term: 1, epoch }, step).on(&own)));
+        }
+    };
+    let stops = |fixture: &Fixture| preview_revocations(&fixture.state, &own, fixture.now).len();
+    record(&mut fixture, 1, SyncState::Applied);
+    assert_eq!(stops(&fixture), 0);
 
-        assert!(fixture.apply(put("").on(&parent())));
-        fixture.poll("main=a pr/1=a");
-        let is_sync_due = fixture.state.sources().get(&own).unwrap().synced().is_none();
-        assert_eq!((is_sync_due, stops(&fixture)), (format == 5, usize::from(format == 4)));
-        record(&mut fixture, 2, SyncState::Failed);
-        assert_eq!(stops(&fixture), 1);
-    }
+    assert!(fixture.apply(put("").on(&parent())));
+    fixture.poll("main=a pr/1=a");
+    let is_sync_due = fixture.state.sources().get(&own).unwrap().synced().is_none();
+    assert_eq!((is_sync_due, stops(&fixture)), (true, 0));
+    record(&mut fixture, 2, SyncState::Failed);
+    assert_eq!(stops(&fixture), 1);
 }
 
 #[test]
 fn only_a_secret_that_is_still_a_copy_is_removed() {
     let mut fixture = Fixture::start();
-    assert!(fixture.apply(Command::RaiseFormat { format: 5 }));
     assert!(fixture.apply(SecretChange::Keys { ids: vec![[1; 8]], after: Vec::new() }.into()));
     let own = SourceId { project: project("pr/1"), ..parent() };
     let write = |name: &str, version: u64, by: &str| {

@@ -1,5 +1,6 @@
 //! Syncs of a migration and of a service that waits for it.
 
+use super::releases::fixture;
 use super::*;
 use crate::dependencies::waits_for;
 use crate::model::allocation::AllocStatus;
@@ -10,12 +11,6 @@ const MIGRATE_1: &str = "{ job: migrate, image: x, retries: 0 }";
 const MIGRATE_2: &str = "{ job: migrate, image: y, retries: 0 }";
 const WEB_1: &str = "{ job: a, image: x, replicas: 1, depends_on: { migrate: completed } }";
 const WEB_2: &str = "{ job: a, image: y, replicas: 1, depends_on: { migrate: completed } }";
-
-fn fixture() -> Fixture {
-    let mut f = super::releases::fixture();
-    f.apply(Command::RaiseFormat { format: 5 }).unwrap();
-    f
-}
 
 #[test]
 fn a_commit_that_reverts_the_migration_withdraws_the_version_that_waits_for_it() {

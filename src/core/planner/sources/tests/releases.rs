@@ -3,6 +3,7 @@
 use super::*;
 use crate::model::allocation::{AllocReport, AllocStatus};
 use crate::model::source::{CommitInputs, SourceEvent};
+use crate::state::format::FORMAT;
 use crate::state::runs::RunChange;
 use crate::state::{Placement, Placements};
 
@@ -13,8 +14,11 @@ const MIGRATE: &str = "{ job: migrate, image: x, retries: 0 }";
 const IDLE: &str = "{ job: a, image: x, replicas: 0 }";
 
 pub(super) fn fixture() -> Fixture {
-    let mut f = Fixture::new(true);
-    f.apply(Command::RaiseFormat { format: 4 }).unwrap();
+    fixture_on(State::default())
+}
+
+fn fixture_on(state: State) -> Fixture {
+    let mut f = Fixture::on(state, true);
     f.apply(Command::RegisterNode { spec: crate::model::node::Node::example("n1").spec }).unwrap();
     let spec = SourceSpec { prune: true, notify: "url".parse().ok(), ..SourceSpec::default() };
     f.act(SourceAction::Put(spec.into()));
@@ -182,7 +186,9 @@ fn commits_that_change_nothing_continue_a_soak_and_are_rolled_back_together() {
 
 #[test]
 fn a_hold_of_format_4_outlasts_a_commit_without_effect_after_the_upgrade() {
-    let mut f = fixture();
+    let mut state = State::before_log();
+    state.apply(Stamp::default(), &Command::RaiseFormat { format: 4 }.into()).reply.unwrap();
+    let mut f = fixture_on(state);
     let bad = IDLE.replace("image: x", "image: bad");
     for (commit, file) in [("good", IDLE), ("bad", &bad)] {
         f.push(commit, &[file]);
@@ -191,7 +197,7 @@ fn a_hold_of_format_4_outlasts_a_commit_without_effect_after_the_upgrade() {
     let definitions = f.source().items.values().next().unwrap().digest;
     f.roll_back().unwrap();
     f.push("bad", &[IDLE]);
-    f.apply(Command::RaiseFormat { format: 5 }).unwrap();
+    f.apply(Command::RaiseFormat { format: FORMAT }).unwrap();
     assert_eq!(f.source().unread_refused_head(), Some("bad"));
     let inputs = CommitInputs { commit: "bad".into(), definitions, ..CommitInputs::default() };
     f.step(SyncStep::Read(inputs.into())).unwrap();

@@ -23,10 +23,9 @@ fn site() -> String {
 }
 
 impl Fixture {
-    /// A source of format 5 whose first commit has these services, which are deployed.
+    /// A source whose first commit has these services, which are deployed.
     fn serving(files: &[&str]) -> Self {
         let mut f = super::releases::fixture();
-        f.apply(Command::RaiseFormat { format: 5 }).unwrap();
         f.commit("1", files);
         for name in Vec::from_iter(f.source().declared_jobs().map(ToString::to_string)) {
             f.deployed(&name, true);
@@ -300,13 +299,4 @@ fn a_preview_prunes_last_too_and_needs_no_confirmation() {
     let planned = changes(&f.state, &f.id, &source, "2", &[ItemWrite::put(site)]);
     let actions = Vec::from_iter(planned.writes.into_iter().map(|write| write.action));
     assert!(actions[..3].iter().all(|action| *action == WriteAction::Leave(None)), "{actions:?}");
-}
-
-#[test]
-fn an_older_format_prunes_at_once() {
-    let mut f = super::releases::fixture();
-    f.push("1", &[A, B, C]);
-    f.end_deployment(false);
-    assert_eq!(f.push("2", &[&A.replace("job: a", "job: z"), B, C]), "z a");
-    assert!(f.job("a").stopped);
 }

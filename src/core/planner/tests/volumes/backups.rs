@@ -30,7 +30,7 @@ fn a_project_saves_neither_caches_nor_the_volumes_of_others() {
 #[test]
 fn each_replica_gets_its_own_data_back() {
     for index in 0..2 {
-        let mut site = Site::new(4);
+        let mut site = Site::new();
         assert_eq!(site.run(near("n0", "db", "per_replica: true", "replicas: 2")), ["n0", "n0"]);
         let groups = consistency_groups(sources(&mut site, &nightly()));
         let [saved] = &groups[index][..] else { panic!("replicas are paused one by one") };

@@ -30,9 +30,9 @@ fn recovered_later() -> Site {
 
 #[test]
 fn after_an_upgrade_a_dead_engine_holds_up_only_the_volumes_of_older_jobs() {
-    for (format, is_older, runs) in [(4, false, false), (5, false, true), (5, true, false)] {
-        let mut site = Site::new(3);
-        site.cluster.apply(Command::RaiseFormat { format });
+    for (is_older, runs) in [(false, true), (true, false)] {
+        let mut site = Site::of_format(3);
+        site.cluster.upgrade();
         if is_older {
             site.cluster.submit(db("n1"));
         }

@@ -11,7 +11,7 @@ fn jobs_that_are_pinned_to_different_nodes_each_get_a_copy() {
     for (kind, is_one_file) in
         [("replicas: 1", false), ("replicas: 1", true), ("", false), ("", true)]
     {
-        let mut site = Site::new(5);
+        let mut site = Site::new();
         site.cluster.submit(pinned("primary", "n0", "", kind));
         if !is_one_file {
             site.settle();
@@ -42,7 +42,7 @@ fn a_job_that_may_be_the_new_name_of_another_gets_no_second_copy() {
         },
     ];
     for first in firsts {
-        let mut site = Site::new(5);
+        let mut site = Site::new();
         first(&mut site);
         site.run(pinned("next", "n1", "", "replicas: 1"));
         site.assert_waits("next", &["its data is on n0"]);
@@ -50,18 +50,16 @@ fn a_job_that_may_be_the_new_name_of_another_gets_no_second_copy() {
 }
 
 #[test]
-fn neither_a_reader_nor_format_4_gives_a_second_copy() {
-    for (format, keys) in [(5, "read_only: true"), (4, "")] {
-        let mut site = Site::new(format);
-        site.run(pinned("db", "n0", "", "replicas: 1"));
-        site.run(pinned("other", "n1", keys, "replicas: 1"));
-        site.assert_waits("other", &["its data is on n0"]);
-    }
+fn a_reader_gets_no_second_copy() {
+    let mut site = Site::new();
+    site.run(pinned("db", "n0", "", "replicas: 1"));
+    site.run(pinned("other", "n1", "read_only: true", "replicas: 1"));
+    site.assert_waits("other", &["its data is on n0"]);
 }
 
 fn upgrade_without_n0(site: &mut Site) {
     site.lose("n0");
-    for format in [4, 5] {
+    for format in [4, FORMAT] {
         site.cluster.apply(Command::RaiseFormat { format });
         site.settle();
     }
@@ -69,7 +67,7 @@ fn upgrade_without_n0(site: &mut Site) {
 
 #[test]
 fn a_node_that_is_down_since_the_upgrade_holds_up_no_new_volume() {
-    let mut site = Site::new(3);
+    let mut site = Site::of_format(3);
     upgrade_without_n0(&mut site);
     assert!(site.cluster.state.volumes().awaited().contains(&on("n0").node));
     assert_eq!(site.run(db("n1")), ["n1"]);
@@ -77,7 +75,7 @@ fn a_node_that_is_down_since_the_upgrade_holds_up_no_new_volume() {
 
 #[test]
 fn a_node_that_is_down_since_the_upgrade_may_have_a_newer_copy_of_an_older_volume() {
-    let mut site = Site::new(3);
+    let mut site = Site::of_format(3);
     ["n0", "n1"].into_iter().for_each(|node| site.make(&on(node)));
     upgrade_without_n0(&mut site);
     site.run(db("n1"));
@@ -89,7 +87,7 @@ fn a_node_that_is_down_since_the_upgrade_may_have_a_newer_copy_of_an_older_volum
 
 #[test]
 fn a_node_that_is_down_since_the_upgrade_may_have_the_data_of_an_older_job() {
-    let mut site = Site::new(3);
+    let mut site = Site::of_format(3);
     site.run(pinned("db", "n3", "", "replicas: 1"));
     upgrade_without_n0(&mut site);
     site.register("n3", 1);
@@ -104,7 +102,7 @@ fn a_node_that_is_down_since_the_upgrade_may_have_the_data_of_an_older_job() {
 
 #[test]
 fn a_further_reader_gets_no_empty_copy() {
-    let mut site = Site::new(5);
+    let mut site = Site::new();
     site.run(db("n0"));
     let reader = |more| near("n1", "reader", "read_only: true, per_replica: true", more);
     assert_eq!(site.run(reader("replicas: 1")), ["n0"]);
@@ -114,7 +112,7 @@ fn a_further_reader_gets_no_empty_copy() {
 
 #[test]
 fn a_service_that_may_continue_either_of_two_waits_for_a_choice() {
-    let mut site = Site::new(5);
+    let mut site = Site::new();
     site.run(pinned("one", "n0", "", "replicas: 2"));
     site.run(pinned("two", "n1", "", "replicas: 2"));
     ["one", "two"].into_iter().for_each(|job| site.purge(job));
@@ -125,7 +123,7 @@ fn a_service_that_may_continue_either_of_two_waits_for_a_choice() {
 #[test]
 fn a_further_replica_takes_no_copy_that_an_unknown_move_has_sent() {
     for keys in ["", "per_replica: true"] {
-        let mut site = Site::new(5);
+        let mut site = Site::new();
         site.make(&on("n0"));
         let target = HandoverTarget { node: on("n3").node, identity: VolumeIdentity::moved(7) };
         site.sent.insert(on("n0"), target);

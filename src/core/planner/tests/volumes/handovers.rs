@@ -9,7 +9,7 @@ fn requiring(rule: &str) -> JobSpec {
 }
 
 fn original(spec: JobSpec) -> Site {
-    let mut site = Site::new(5);
+    let mut site = Site::new();
     assert_eq!(site.run(spec), ["n0"]);
     site.cluster.apply(Command::FoundCluster { cluster_id: 1 });
     site
@@ -17,7 +17,7 @@ fn original(spec: JobSpec) -> Site {
 
 /// A new cluster with a snapshot from before a move to `to`. No node has listed its volumes yet.
 fn restored(old: &Site, to: &str) -> Site {
-    let mut site = Site { disks: old.disks.clone(), ..Site::new(5) };
+    let mut site = Site { disks: old.disks.clone(), ..Site::new() };
     site.cluster.apply(Command::FoundCluster { cluster_id: 2 });
     site.restore(&old.snapshot());
     site.cluster.silent.clone_from(&old.cluster.silent);

@@ -4,7 +4,7 @@ use super::*;
 use crate::state::volumes::{CopyEnd, CopyOriginKind, VolumeCopy};
 
 fn with_db() -> Site {
-    let mut site = Site::new(5);
+    let mut site = Site::new();
     assert_eq!(site.run(db("n0")), ["n0"]);
     site
 }
@@ -89,7 +89,7 @@ fn a_job_that_has_waited_for_its_disk_continues_with_its_history() {
 #[test]
 fn a_replica_that_waits_for_a_node_does_not_get_the_copy_that_returns_with_it() {
     for (keys, node) in [("", "n0"), ("per_replica: true", "n0"), ("", "n7")] {
-        let mut site = Site::new(5);
+        let mut site = Site::new();
         site.run(with_data("queue", keys, "replicas: 3, placement: { max_per_node: 1 }"));
         remove_node(&mut site, "n0");
         assert!(site.reset("n0"));

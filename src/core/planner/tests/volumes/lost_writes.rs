@@ -9,7 +9,7 @@ const UNCONFIRMED: [&str; 2] = ["the cluster has forgotten", "orch volume confir
 const DISASTERS: [fn(Site) -> Site; 2] = [restored, recovered];
 
 fn restored(old: Site) -> Site {
-    let mut site = Site { disks: old.disks.clone(), made: old.made, ..Site::new(5) };
+    let mut site = Site { disks: old.disks.clone(), made: old.made, ..Site::new() };
     site.cluster.apply(Command::FoundCluster { cluster_id: 2 });
     site.restore(&old.snapshot());
     site
@@ -26,7 +26,7 @@ pub(super) fn recovered(mut site: Site) -> Site {
 }
 
 pub(super) fn founded() -> Site {
-    let mut site = Site::new(5);
+    let mut site = Site::new();
     site.cluster.apply(Command::FoundCluster { cluster_id: 1 });
     site
 }

@@ -1,14 +1,7 @@
 //! The agent of n0 returns with an older copy of its data directory.
 
 use super::*;
-use crate::state::format::Rule;
 use crate::state::volumes::VolumeCopy;
-
-fn running(format: u32) -> Site {
-    let mut site = Site::new(format);
-    assert_eq!(site.run(db("n0")), ["n0"]);
-    site
-}
 
 fn list_marks(site: &mut Site, marks: &[u64]) {
     let state = &site.cluster.state;
@@ -35,31 +28,28 @@ fn reset(site: &mut Site) {
 
 #[test]
 fn a_copy_is_replaced_while_its_agent_lacks_the_last_mark() {
-    let first = Rule::CopyMarks.format();
-    for (format, has_rule) in [(first - 1, false), (first, true)] {
-        let mut site = running(format);
-        let grant = |site: &Site| site.cluster.state.assignments(&on("n0").node).remove(0).grant;
-        let generation = grant(&site).generation;
-        list_marks(&mut site, &[3, 5]);
-        assert_eq!(grant(&site).volumes[0].mark.map(|mark| mark.at), has_rule.then_some(5));
-        assert_eq!(grant(&site).generation, generation, "a new mark causes no order");
+    let mut site = Site::with_db();
+    let grant = |site: &Site| site.cluster.state.assignments(&on("n0").node).remove(0).grant;
+    let generation = grant(&site).generation;
+    list_marks(&mut site, &[3, 5]);
+    assert_eq!(grant(&site).volumes[0].mark.map(|mark| mark.at), Some(5));
+    assert_eq!(grant(&site).generation, generation, "a new mark causes no order");
 
-        // An agent of an earlier release lists no marks.
-        site.list(&on("n0").node);
-        assert!(!record(&site).is_gone());
-        for marks in [&[3][..], &[3, 7][..]] {
-            list_marks(&mut site, marks);
-            assert_eq!(record(&site).is_gone(), has_rule);
-        }
-        list_marks(&mut site, &[3, 5, 9]);
-        assert!(!record(&site).is_gone());
+    // A listing without marks proves nothing.
+    site.list(&on("n0").node);
+    assert!(!record(&site).is_gone());
+    for marks in [&[3][..], &[3, 7][..]] {
+        list_marks(&mut site, marks);
+        assert!(record(&site).is_gone());
     }
+    list_marks(&mut site, &[3, 5, 9]);
+    assert!(!record(&site).is_gone());
 }
 
 #[test]
 fn one_reset_accepts_a_rolled_back_copy_or_another_in_its_place() {
     for identity in [None, Some(VolumeIdentity::assigned("other"))] {
-        let mut site = running(Rule::CopyMarks.format());
+        let mut site = Site::with_db();
         list_marks(&mut site, &[3, 5]);
         list_marks(&mut site, &[3]);
         site.disks.extend(identity.map(|identity| (on("n0"), identity)));

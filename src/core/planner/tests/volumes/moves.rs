@@ -193,7 +193,7 @@ fn an_outdated_copy_is_never_mounted_and_only_expires_beside_the_current_one() {
 
 #[test]
 fn a_group_returns_to_its_draining_node_if_the_move_fails_and_the_drain_tries_another() {
-    let mut site = Site::new(4);
+    let mut site = Site::new();
     let group = "placement: { together: shop, prefer: [{ 'node.name == n0': 100 }] }";
     site.run(with_data("db", "", &format!("replicas: 1, {group}")));
     site.run(plain("app", group));
@@ -236,7 +236,7 @@ fn a_drain_takes_volumes_with_auto_until_it_ends_or_its_move_is_cancelled() {
 
 #[test]
 fn both_nodes_keep_capacity_for_stopped_replicas() {
-    let mut site = Site::new(4);
+    let mut site = Site::new();
     let large = "resources: { memory: 5Gi }";
     site.run(near("n0", "db", "", &format!("replicas: 1, {large}")));
     site.run(plain("other", &format!("{large}, placement: {{ require: ['node.name == n2'] }}")));
@@ -255,7 +255,7 @@ fn both_nodes_keep_capacity_for_stopped_replicas() {
 
 #[test]
 fn replicas_with_their_own_copies_move_one_at_a_time_and_never_onto_another() {
-    let mut site = Site::new(4);
+    let mut site = Site::new();
     let spread = "replicas: 3, placement: { max_per_node: 1 }";
     site.run(with_data("queue", "", spread));
     let refusal = site.cluster.state.check_move(&order("n0", "n1"), None).unwrap_err();
@@ -319,7 +319,7 @@ fn passes_repeat_while_they_get_shorter() {
 
 #[test]
 fn a_port_that_is_taken_during_the_pause_prevents_the_switch() {
-    let mut site = Site::new(4);
+    let mut site = Site::new();
     let port = "ports: ['5432:5432']";
     site.run(near("n0", "db", "", &format!("replicas: 1, {port}")));
     site.begin("n0", "n1");
@@ -370,7 +370,7 @@ fn a_move_is_not_done_while_its_job_has_only_just_started() {
 
 #[test]
 fn an_outdated_copy_stays_while_the_new_node_lacks_the_mark_of_the_move() {
-    let mut site = Site::new(5);
+    let mut site = Site::new();
     assert_eq!(site.run(db("n0")), ["n0"]);
     site.cluster.apply(Command::StopJob { job: "db".parse().unwrap(), purge: false });
     site.settle();

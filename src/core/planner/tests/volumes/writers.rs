@@ -2,13 +2,12 @@
 
 use super::*;
 use crate::model::allocation::ReportKind;
-use crate::model::capability::Capabilities;
 use crate::model::writers::DatabaseKind;
 
 const START_FIRST: &str = "replicas: 1, update: { order: start-first }";
 
 fn running_db(keys: &str, more: &str) -> Site {
-    let mut site = Site::new(5);
+    let mut site = Site::new();
     assert_eq!(site.run(with_data("db", keys, more)).len(), 1);
     site
 }
@@ -74,51 +73,19 @@ fn a_canary_that_waits_for_the_old_version_fails_its_deployment() {
 }
 
 #[test]
-fn below_format_5_a_start_first_update_shows_why_its_agent_holds_it_back() {
-    let mut site = Site::new(4);
-    site.run(with_data("db", "", START_FIRST));
-    restart(&mut site);
-    assert_eq!(versions(&mut site), [1, 2]);
-    let message = "volume data has a PostgreSQL database; update it with order: stop-first";
-    let new = site.cluster.running("db")[1].clone();
-    site.cluster.report(&new, |report| {
-        report.status = AllocStatus::Starting;
-        report.kind = Some(ReportKind::WaitingForJob);
-        report.message = message.to_owned();
-    });
-    let state = &site.cluster.state;
-    let job = state.job(&new.job).unwrap();
-    let deployment = state.latest_deployment(job).unwrap();
-    let waits = crate::progress::progress(state, site.cluster.now, job, deployment).waits;
-    assert_eq!(waits.unwrap().what, format!("db.0 to become ready ({message})"));
+fn a_change_of_writers_reaches_the_agent() {
+    let mut site = Site::new();
+    site.run(with_data("db", "", "replicas: 1"));
+    let before = site.cluster.running("db")[0].clone();
+    site.run(with_data("db", "writers: many", "replicas: 1"));
+    let after = site.cluster.running("db")[0];
+    assert_eq!(after.id, before.id);
+    assert!(after.grant.generation > before.grant.generation);
 }
 
 #[test]
-fn a_change_of_writers_reaches_the_agent_from_format_5_on() {
-    for (format, is_sent) in [(4, false), (5, true)] {
-        let mut site = Site::new(format);
-        site.run(with_data("db", "", "replicas: 1"));
-        let before = site.cluster.running("db")[0].clone();
-        site.run(with_data("db", "writers: many", "replicas: 1"));
-        let after = site.cluster.running("db")[0];
-        assert_eq!(after.id, before.id);
-        assert_eq!(after.grant.generation > before.grant.generation, is_sent);
-    }
-}
-
-#[test]
-fn exclusive_needs_format_5_and_an_agent_that_enforces_it() {
-    let spec = with_data("db", "writers: exclusive", START_FIRST);
-    assert_eq!(Command::SubmitJob { spec: spec.clone().into(), if_version: None }.format(), 5);
-    let mut site = Site::new(5);
-    site.run(spec);
-    site.assert_waits("db", &["a newer agent"]);
-
-    let mut node = site.cluster.state.node(&on("n1").node).unwrap().spec.clone();
-    node.capabilities = Some(Capabilities::of_agent());
-    site.cluster.apply(Command::RegisterNode { spec: node });
-    site.settle();
-    assert_eq!(site.nodes("db"), ["n1"]);
+fn an_exclusive_writer_makes_an_update_stop_first() {
+    let mut site = running_db("writers: exclusive", START_FIRST);
     restart(&mut site);
     assert_eq!(versions(&mut site), [2]);
 }
@@ -137,7 +104,7 @@ fn services_that_were_stopped_for_the_upgrade_go_on_sharing_if_they_ran_side_by_
     ] {
         let mut other = with_data("other", "", &format!("replicas: 1, {command}"));
         other.tasks[0].volumes[0].target = target.into();
-        let mut site = Site::with_db();
+        let mut site = Site::of_format(4).running_db();
         if is_successor {
             stop(&mut site, "db");
             site.cluster.now = site.cluster.now + crate::model::time::Millis(100);
@@ -145,7 +112,7 @@ fn services_that_were_stopped_for_the_upgrade_go_on_sharing_if_they_ran_side_by_
         assert_eq!(site.run(other.clone()), ["n0"]);
         stop(&mut site, "db");
         stop(&mut site, "other");
-        site.cluster.apply(Command::RaiseFormat { format: 5 });
+        site.cluster.upgrade();
         site.run(other);
         site.run(db("n0"));
         let alloc = site.cluster.running("db")[0].clone();
@@ -170,7 +137,7 @@ fn no_pair_from_before_the_upgrade_has_two_servers() {
         (sidecar("other"), server, 0, 0),
         (sidecar("other"), sidecar("other"), 15, 0),
     ] {
-        let mut site = Site::with_db();
+        let mut site = Site::of_format(4).running_db();
         assert_eq!(site.run(before), ["n0"]);
         for number in 0..more {
             assert_eq!(site.run(sidecar(&format!("more{number}"))), ["n0"]);
@@ -179,7 +146,7 @@ fn no_pair_from_before_the_upgrade_has_two_servers() {
             site.cluster.ask(Command::StopJob { job: job.parse().unwrap(), purge: false });
         }
         site.settle();
-        site.cluster.apply(Command::RaiseFormat { format: 5 });
+        site.cluster.upgrade();
         site.run(after);
         site.run(db("n0"));
         let alloc = site.cluster.running("db")[0].clone();

@@ -1,4 +1,4 @@
-//! Restores leave live data alone. Format 3 has to keep its results.
+//! Restores leave live data alone.
 
 use super::*;
 use crate::state::{Rejected, RestoreOptions};
@@ -25,8 +25,8 @@ fn stored(played: &Played, name: &str) -> Option<u64> {
 }
 
 /// Three messages, for which another project's workflow has begun its first run.
-fn shared(format: u32) -> Played {
-    let mut played = Played::in_format(format, SENDER);
+fn shared() -> Played {
+    let mut played = Played::new(SENDER);
     create(&mut played, "orders");
     played.submit(&format!("project: billing\n{}", receiver("order", "")));
     let to = "billing".parse().unwrap();
@@ -38,20 +38,21 @@ fn shared(format: u32) -> Played {
 
 #[test]
 fn a_restore_of_the_owner_repeats_no_run_of_a_subscriber_and_loses_no_message() {
-    for (format, expected) in [(3, (2, Some(3), None)), (FORMAT, (0, Some(5), Some(0)))] {
-        let mut played = shared(format);
-        let saved = own_part(&played);
-        send(&mut played, 2);
-        create(&mut played, "newer");
-        assert_eq!(played.work(), 5);
-        restore(&mut played, &saved, false).unwrap();
-        assert_eq!((played.work(), stored(&played, "orders"), stored(&played, "newer")), expected);
-    }
+    let mut played = shared();
+    let saved = own_part(&played);
+    send(&mut played, 2);
+    create(&mut played, "newer");
+    assert_eq!(played.work(), 5);
+    restore(&mut played, &saved, false).unwrap();
+    assert_eq!(
+        (played.work(), stored(&played, "orders"), stored(&played, "newer")),
+        (0, Some(5), Some(0))
+    );
 }
 
 #[test]
 fn a_project_neither_replaces_nor_brings_back_the_subscription_of_another() {
-    let mut played = shared(FORMAT);
+    let mut played = shared();
     let saved = own_part(&played);
     send(&mut played, 2);
     assert!(restore(&mut played, &saved, true).unwrap_err().message.contains("billing/job.bill"));
@@ -69,7 +70,7 @@ fn a_restore_of_the_cluster_keeps_topics_unless_asked() {
     for (replaces, expected) in
         [(false, (Some(5), Some((4, 0)), true)), (true, (Some(3), Some((2, 0)), false))]
     {
-        let mut played = shared(FORMAT);
+        let mut played = shared();
         let saved = played.state.clone();
         send(&mut played, 2);
         create(&mut played, "later/events");
@@ -86,27 +87,23 @@ fn a_restore_of_the_cluster_keeps_topics_unless_asked() {
 
 #[test]
 fn a_restore_of_the_cluster_keeps_the_progress_of_schedules_and_a_revocation() {
-    for format in [3, FORMAT] {
-        let mut played = Played::in_format(format, "job: a\nimage: a\ntrigger: { every: 1h }");
-        let job: JobId = "a".parse().unwrap();
-        let due = |expected: Option<Timestamp>, next| RunChange::Due {
-            job: job.clone(),
-            version: 1,
-            trigger: 0,
-            expected,
-            times: Vec::new(),
-            next: Some(Timestamp(next)),
-        };
-        played.change(due(None, 3_600_000)).unwrap();
-        played
-            .change(RunChange::Hook { job: job.clone(), hook: Some(HookSecret::default()) })
-            .unwrap();
-        let saved = played.state.clone();
-        played.change(due(Some(Timestamp(3_600_000)), 7_200_000)).unwrap();
-        played.change(RunChange::Hook { job: job.clone(), hook: None }).unwrap();
-        played.start("a", &[]).unwrap();
-        let expected = if format == 3 { saved.clone() } else { played.state.clone() };
-        restore(&mut played, &saved, false).unwrap();
-        assert_eq!(played.state.runs().workflow_state(&job), expected.runs().workflow_state(&job));
-    }
+    let mut played = Played::new("job: a\nimage: a\ntrigger: { every: 1h }");
+    let job: JobId = "a".parse().unwrap();
+    let due = |expected: Option<Timestamp>, next| RunChange::Due {
+        job: job.clone(),
+        version: 1,
+        trigger: 0,
+        expected,
+        times: Vec::new(),
+        next: Some(Timestamp(next)),
+    };
+    played.change(due(None, 3_600_000)).unwrap();
+    played.change(RunChange::Hook { job: job.clone(), hook: Some(HookSecret::default()) }).unwrap();
+    let saved = played.state.clone();
+    played.change(due(Some(Timestamp(3_600_000)), 7_200_000)).unwrap();
+    played.change(RunChange::Hook { job: job.clone(), hook: None }).unwrap();
+    played.start("a", &[]).unwrap();
+    let expected = played.state.clone();
+    restore(&mut played, &saved, false).unwrap();
+    assert_eq!(played.state.runs().workflow_state(&job), expected.runs().workflow_state(&job));
 }

@@ -3,7 +3,7 @@
 use super::*;
 
 fn running_db() -> Site {
-    let mut site = Site::new(5);
+    let mut site = Site::new();
     assert_eq!(site.run(db("n0")), ["n0"]);
     site
 }
@@ -20,7 +20,7 @@ fn recorded_nodes(site: &Site) -> Vec<String> {
 
 #[test]
 fn a_group_changes_to_a_chosen_copy_and_back_and_nothing_expires() {
-    let mut site = Site::new(5);
+    let mut site = Site::new();
     let group = "placement: { together: shop, prefer: [{ 'node.name == n0': 100 }] }";
     site.run(with_data("db", "", &format!("replicas: 1, {group}")));
     site.run(plain("app", group));
@@ -37,21 +37,17 @@ fn a_group_changes_to_a_chosen_copy_and_back_and_nothing_expires() {
 
 #[test]
 fn a_choice_ends_the_wait_of_jobs_that_have_had_no_copy() {
-    for format in [4, 5] {
-        let mut site = Site::new(format);
-        ["n0", "n1"].into_iter().for_each(|node| site.restore_copy(node));
-        site.run(db("n0"));
-        let waits = site.cluster.state.data_node(&"db".parse().unwrap(), &db("n0"), 0);
-        let text = waits.unwrap_err().to_string();
-        assert!(!text.contains("volume rm"), "{text}");
-        assert_eq!(text.ends_with("orch volume use data --node NODE -p default"), format == 5);
-        if format == 5 {
-            site.choose("n1");
-            site.settle();
-            assert_eq!(site.nodes("db"), ["n1"]);
-            assert_eq!(site.run(near("n0", "backup", "read_only: true", "")), ["n1"]);
-        }
-    }
+    let mut site = Site::new();
+    ["n0", "n1"].into_iter().for_each(|node| site.restore_copy(node));
+    site.run(db("n0"));
+    let waits = site.cluster.state.data_node(&"db".parse().unwrap(), &db("n0"), 0);
+    let text = waits.unwrap_err().to_string();
+    assert!(!text.contains("volume rm"), "{text}");
+    assert!(text.ends_with("orch volume use data --node NODE -p default"), "{text}");
+    site.choose("n1");
+    site.settle();
+    assert_eq!(site.nodes("db"), ["n1"]);
+    assert_eq!(site.run(near("n0", "backup", "read_only: true", "")), ["n1"]);
 }
 
 #[test]
@@ -114,7 +110,7 @@ fn a_drain_names_the_removal_of_a_spare_copy_that_blocks_it() {
 
 #[test]
 fn a_job_is_not_split_and_replicas_keep_their_own_copies() {
-    let mut site = Site::new(5);
+    let mut site = Site::new();
     let near = "placement: { prefer: [{ 'node.name == n0': 100 }] }";
     site.run(plain("db", &format!("volumes: ['data:/d', 'wal:/w'], {near}")));
     site.restore_copy("n1");
@@ -126,7 +122,7 @@ fn a_job_is_not_split_and_replicas_keep_their_own_copies() {
     let choice = site.cluster.state.plan_choice(&data(), &on("n1").node, &Default::default());
     assert_eq!(choice.unwrap().copies, [data(), wal]);
 
-    let mut site = Site::new(5);
+    let mut site = Site::new();
     site.run(with_data("queue", "per_replica: true", "replicas: 3"));
     site.register("n3", 1);
     site.restore_copy("n3");
@@ -136,7 +132,7 @@ fn a_job_is_not_split_and_replicas_keep_their_own_copies() {
 #[test]
 fn a_choice_for_one_replica_ends_its_alert_and_restarts_no_other() {
     for is_returned_chosen in [false, true] {
-        let mut site = Site::new(5);
+        let mut site = Site::new();
         let spread = "replicas: 3, placement: { max_per_node: 1 }";
         site.run(with_data("queue", "per_replica: true", spread));
         site.register("n3", 1);
@@ -169,7 +165,7 @@ fn a_choice_for_one_replica_ends_its_alert_and_restarts_no_other() {
 
 #[test]
 fn a_choice_takes_no_job_from_the_copy_on_the_node_to_which_it_is_pinned() {
-    let mut site = Site::new(5);
+    let mut site = Site::new();
     for (name, node) in [("primary", "n0"), ("standby", "n1")] {
         let pinned = format!("replicas: 1, placement: {{ require: ['node.name == {node}'] }}");
         assert_eq!(site.run(with_data(name, "", &pinned)), [node]);

@@ -31,8 +31,8 @@ impl Site {
     }
 
     /// With `db` running on n0, from an image that declares a volume.
-    fn with_anonymous(format: u32, more: &str) -> Self {
-        let mut site = Self::new(format);
+    fn with_anonymous(more: &str) -> Self {
+        let mut site = Self::new();
         site.declare_volume();
         assert_eq!(site.run(plain("db", &format!("{NEAR}, {more}"))), ["n0"]);
         site
@@ -63,7 +63,7 @@ impl Site {
 
     /// With `db` and its anonymous volume moved from n0 to n1, and then stopped.
     pub(super) fn with_moved_anonymous() -> Self {
-        let mut site = Self::with_anonymous(5, COMPOSE);
+        let mut site = Self::with_anonymous(COMPOSE);
         site.drain("n0");
         site.survey(Some((of_replica(), VolumeContents::Files)));
         site.finish_anonymous();
@@ -84,7 +84,7 @@ impl Site {
 #[test]
 fn a_drain_moves_a_service_that_has_only_an_anonymous_volume() {
     for contents in [VolumeContents::Files, VolumeContents::Unknown] {
-        let mut site = Site::with_anonymous(5, COMPOSE);
+        let mut site = Site::with_anonymous(COMPOSE);
         site.drain("n0");
         assert_eq!(site.nodes("db"), ["n0"], "the agent has not answered yet");
         site.survey(Some((of_replica(), contents)));
@@ -103,7 +103,7 @@ fn a_drain_moves_a_service_that_has_only_an_anonymous_volume() {
 
 #[test]
 fn a_stopped_service_waits_for_its_anonymous_volume() {
-    let mut site = Site::with_anonymous(5, COMPOSE);
+    let mut site = Site::with_anonymous(COMPOSE);
     site.stop_db();
     site.drain("n0");
     site.survey(Some((of_replica(), VolumeContents::Files)));
@@ -114,7 +114,7 @@ fn a_stopped_service_waits_for_its_anonymous_volume() {
 
 #[test]
 fn an_empty_volume_is_checked_again_after_the_stop_and_needs_no_move() {
-    let mut site = Site::with_anonymous(5, COMPOSE);
+    let mut site = Site::with_anonymous(COMPOSE);
     site.drain("n0");
     site.survey(Some((of_replica(), VolumeContents::Empty)));
     assert!(site.nodes("db").is_empty());
@@ -125,7 +125,7 @@ fn an_empty_volume_is_checked_again_after_the_stop_and_needs_no_move() {
 
 #[test]
 fn the_deadline_stops_a_service_and_only_the_loss_of_its_node_starts_it_empty() {
-    let mut site = Site::with_anonymous(5, COMPOSE);
+    let mut site = Site::with_anonymous(COMPOSE);
     let deadline = Some(Millis::from_secs(10));
     site.cluster.apply(MoveChange::Drain { node: on("n0").node, deadline }.into());
     site.lead();
@@ -135,23 +135,16 @@ fn the_deadline_stops_a_service_and_only_the_loss_of_its_node_starts_it_empty() 
 }
 
 #[test]
-fn a_plain_drain_and_an_older_format_keep_no_service_on_its_node() {
-    let node = || on("n0").node;
-    let drains: [(u32, Command); 2] = [
-        (5, Command::DrainNode { node: node(), deadline: None }),
-        (4, MoveChange::Drain { node: node(), deadline: None }.into()),
-    ];
-    for (format, drain) in drains {
-        let mut site = Site::with_anonymous(format, COMPOSE);
-        site.cluster.apply(drain);
-        site.lead();
-        assert_eq!(site.left_on(), Some(node()));
-    }
+fn a_plain_drain_keeps_no_service_on_its_node() {
+    let mut site = Site::with_anonymous(COMPOSE);
+    site.cluster.apply(Command::DrainNode { node: on("n0").node, deadline: None });
+    site.lead();
+    assert_eq!(site.left_on(), Some(on("n0").node));
 }
 
 #[test]
 fn files_in_the_volume_of_a_container_keep_it_running_until_its_job_is_changed() {
-    let mut site = Site::with_anonymous(5, "");
+    let mut site = Site::with_anonymous("");
     site.drain("n0");
     assert_eq!(site.nodes("db"), ["n0"], "the agent has not answered yet");
     site.survey(Some((VolumeLifetime::Container { id: "c1".into() }, VolumeContents::Files)));
@@ -163,7 +156,7 @@ fn files_in_the_volume_of_a_container_keep_it_running_until_its_job_is_changed()
 
 #[test]
 fn an_empty_volume_of_a_container_does_not_keep_it() {
-    let mut site = Site::with_anonymous(5, "");
+    let mut site = Site::with_anonymous("");
     site.drain("n0");
     site.survey(Some((VolumeLifetime::Container { id: "c1".into() }, VolumeContents::Empty)));
     let nodes = site.nodes("db");
@@ -172,7 +165,7 @@ fn an_empty_volume_of_a_container_does_not_keep_it() {
 
 #[test]
 fn the_container_of_a_stopped_service_is_checked_until_its_replica_starts_again() {
-    let mut site = Site::with_anonymous(5, "");
+    let mut site = Site::with_anonymous("");
     let checked = |site: &Site| {
         let allocs = site.cluster.state.container_volume_allocs(&on("n0").node, None);
         Vec::from_iter(allocs.into_iter().map(|alloc| alloc.id))
@@ -186,33 +179,31 @@ fn the_container_of_a_stopped_service_is_checked_until_its_replica_starts_again(
 
 #[test]
 fn a_job_ties_two_volumes_together_until_it_is_purged() {
-    for format in [4, 5] {
-        let mut site = Site::new(format);
-        site.settle();
-        let pinned = "placement: { require: ['node.name == n0'] }";
-        let once = "{ job: once, image: 'a:1', volumes: ['p-data:/p', 'q-data:/q'] }";
-        for spec in [
-            plain("p", &format!("volumes: ['p-data:/d'], {NEAR}")),
-            plain("q", &format!("volumes: ['q-data:/d'], {pinned}")),
-            orch_jobfile::read(once, orch_jobfile::Format::Yaml).unwrap().remove(0),
-        ] {
-            site.cluster.submit(spec);
-            // The listings of this site would miss these volumes.
-            site.work();
-        }
-        let volume = VolumeId { name: "p-data".into(), is_process: false };
-        let order = MoveOrder { volume, ..order("n0", "n1") };
-        let state = &site.cluster.state;
-        let members = state.check_move(&order, None).unwrap();
-        let refusal = check_fit(state, &order, &members).unwrap_err().explained(state, &order);
-        let links = "because q mounts volume q-data, and volume q-data is mounted by once, and \
-                     once mounts volume p-data";
-        assert_eq!(refusal.ends_with(links), format == 5, "{refusal}");
-        assert_eq!(state.move_reasons(&order).len(), 4);
-
-        site.cluster.ask(Command::StopJob { job: "once".parse().unwrap(), purge: true });
+    let mut site = Site::new();
+    site.settle();
+    let pinned = "placement: { require: ['node.name == n0'] }";
+    let once = "{ job: once, image: 'a:1', volumes: ['p-data:/p', 'q-data:/q'] }";
+    for spec in [
+        plain("p", &format!("volumes: ['p-data:/d'], {NEAR}")),
+        plain("q", &format!("volumes: ['q-data:/d'], {pinned}")),
+        orch_jobfile::read(once, orch_jobfile::Format::Yaml).unwrap().remove(0),
+    ] {
+        site.cluster.submit(spec);
+        // The listings of this site would miss these volumes.
         site.work();
-        let members = site.cluster.state.check_move(&order, None).unwrap();
-        assert_eq!(members.volumes.len(), if format == 5 { 1 } else { 2 });
     }
+    let volume = VolumeId { name: "p-data".into(), is_process: false };
+    let order = MoveOrder { volume, ..order("n0", "n1") };
+    let state = &site.cluster.state;
+    let members = state.check_move(&order, None).unwrap();
+    let refusal = check_fit(state, &order, &members).unwrap_err().explained(state, &order);
+    let links = "because q mounts volume q-data, and volume q-data is mounted by once, and \
+                     once mounts volume p-data";
+    assert!(refusal.ends_with(links), "{refusal}");
+    assert_eq!(state.move_reasons(&order).len(), 4);
+
+    site.cluster.ask(Command::StopJob { job: "once".parse().unwrap(), purge: true });
+    site.work();
+    let members = site.cluster.state.check_move(&order, None).unwrap();
+    assert_eq!(members.volumes.len(), 1);
 }

@@ -52,9 +52,9 @@ fn outdated(node: &str) -> Option<OperationSource> {
 }
 
 impl Site {
-    /// With `db` running on n0, in the format that has operations.
+    /// With `db` running on n0, in a founded cluster.
     fn for_operations() -> Self {
-        let mut site = Self::new(5);
+        let mut site = Self::new();
         site.cluster.apply(Command::FoundCluster { cluster_id: 1 });
         assert_eq!(site.run(db("n0")), ["n0"]);
         site
@@ -210,7 +210,7 @@ fn a_recovery_needs_a_removed_node_and_starts_its_job_at_the_end() {
 #[test]
 fn a_failed_recovery_records_none_of_its_volumes() {
     for lost in [Some("n0"), None] {
-        let mut site = if lost.is_some() { Site::for_operations() } else { Site::new(5) };
+        let mut site = if lost.is_some() { Site::for_operations() } else { Site::new() };
         site.remove_host("n0");
         let mut order = recovery(lost, "n1", snapshot());
         let other = OperationVolume::new(VolumeId { name: "log".into(), is_process: false });
@@ -230,7 +230,7 @@ fn a_failed_recovery_records_none_of_its_volumes() {
 #[test]
 fn a_volume_without_a_record_is_missing_until_it_is_recovered_or_reset() {
     for is_reset in [true, false] {
-        let mut site = Site::new(5);
+        let mut site = Site::new();
         assert!(site.start_operation(recovery(None, "n1", snapshot())));
         assert!(site.run(with_data("web", "", "replicas: 2")).is_empty());
         site.write_volume();
@@ -346,7 +346,7 @@ fn a_recovery_leaves_an_outdated_copy_whole() {
 fn a_new_cluster_recovers_with_and_without_a_snapshot() {
     for has_snapshot in [true, false] {
         let saved = Site::for_operations().snapshot();
-        let mut site = Site::new(5);
+        let mut site = Site::new();
         site.cluster.apply(Command::FoundCluster { cluster_id: 9 });
         if has_snapshot {
             site.restore(&saved);

@@ -1,14 +1,13 @@
 //! What a restored or recovered state knows of the copy that a move from n0 to n1 has left.
 
 use super::*;
-use crate::model::capability::Capabilities;
 use crate::model::server::Server;
 use crate::model::volume_move::StagedOutcome;
 use crate::state::recovery::RecoveryRequest;
 use crate::state::volumes::CopyOriginKind;
 
-fn before_move(format: u32) -> Site {
-    let mut site = Site::new(format);
+fn before_move() -> Site {
+    let mut site = Site::new();
     assert_eq!(site.run(db("n0")), ["n0"]);
     site.cluster.apply(Command::FoundCluster { cluster_id: 1 });
     site
@@ -21,7 +20,7 @@ fn moved(mut site: Site) -> Site {
 }
 
 fn restored(old: Site) -> Site {
-    let mut site = Site { disks: old.disks.clone(), ..Site::new(5) };
+    let mut site = Site { disks: old.disks.clone(), ..Site::new() };
     site.cluster.apply(Command::FoundCluster { cluster_id: 2 });
     site.restore(&old.snapshot());
     site
@@ -56,34 +55,30 @@ fn report_move(site: &mut Site, from: &str, to: &str) {
 #[test]
 fn an_outdated_copy_neither_makes_its_job_wait_nor_expires() {
     for disaster in DISASTERS {
-        for format in [4, 5] {
-            let mut site = disaster(moved(before_move(format)));
-            assert_eq!(destination(&mut site), "n1");
-            site.cluster.now = site.cluster.now + DAY + DAY;
-            let state = &site.cluster.state;
-            assert_eq!(expired_copies(state, site.cluster.now).count(), 0);
-            let volume = state.volumes().get(&data()).unwrap();
-            assert!(volume.outdated_since(&on("n0")).is_some());
-            if format == 5 {
-                let origin = |node| volume.copies[&on(node)].origin.clone().unwrap().kind;
-                assert_eq!(origin("n0"), CopyOriginKind::Created);
-                assert_eq!(origin("n1"), CopyOriginKind::Moved { from: on("n0").node });
-                assert!(volume.copies[&on("n0")].last_write.is_some());
-            }
-        }
+        let mut site = disaster(moved(before_move()));
+        assert_eq!(destination(&mut site), "n1");
+        site.cluster.now = site.cluster.now + DAY + DAY;
+        let state = &site.cluster.state;
+        assert_eq!(expired_copies(state, site.cluster.now).count(), 0);
+        let volume = state.volumes().get(&data()).unwrap();
+        assert!(volume.outdated_since(&on("n0")).is_some());
+        let origin = |node| volume.copies[&on(node)].origin.clone().unwrap().kind;
+        assert_eq!(origin("n0"), CopyOriginKind::Created);
+        assert_eq!(origin("n1"), CopyOriginKind::Moved { from: on("n0").node });
+        assert!(volume.copies[&on("n0")].last_write.is_some());
     }
 }
 
 #[test]
 fn a_later_move_back_makes_the_job_wait_for_a_choice() {
     for disaster in DISASTERS {
-        let mut site = disaster(moved(before_move(5)));
+        let mut site = disaster(moved(before_move()));
         report_move(&mut site, "n1", "n0");
         let why = destination(&mut site);
         assert!(why.contains("written by a move after the snapshot"), "{why}");
 
         // The snapshot has only the beginning of that move, and no agent remembers its end.
-        let mut old = moved(before_move(5));
+        let mut old = moved(before_move());
         old.begin("n1", "n0");
         let why = destination(&mut disaster(old));
         assert!(why.contains("several copies"), "{why}");
@@ -93,11 +88,7 @@ fn a_later_move_back_makes_the_job_wait_for_a_choice() {
 #[test]
 fn a_copy_whose_agent_has_started_a_task_on_it_is_no_longer_outdated() {
     for (is_unused, expected) in [(true, "n1"), (false, "volume data has several copies")] {
-        let mut site = before_move(5);
-        let mut spec = site.cluster.state.node(&on("n0").node).unwrap().spec.clone();
-        spec.capabilities = Some(Capabilities::of_agent());
-        site.cluster.apply(Command::RegisterNode { spec });
-        let mut site = recovered(moved(site));
+        let mut site = recovered(moved(before_move()));
         if is_unused {
             report_move(&mut site, "n0", "n1");
         }
@@ -109,7 +100,7 @@ fn a_copy_whose_agent_has_started_a_task_on_it_is_no_longer_outdated() {
 #[test]
 fn a_choice_does_not_stand_for_the_switch_of_a_move_without_an_outcome() {
     for disaster in DISASTERS {
-        let mut old = moved(before_move(5));
+        let mut old = moved(before_move());
         old.begin("n1", "n0");
         let cluster_id = old.cluster.state.cluster_id();
         let outcome =
@@ -124,11 +115,7 @@ fn a_choice_does_not_stand_for_the_switch_of_a_move_without_an_outcome() {
 
 #[test]
 fn a_move_back_that_a_choice_has_cancelled_stays_so_after_a_recovery() {
-    let mut site = before_move(5);
-    let mut spec = site.cluster.state.node(&on("n0").node).unwrap().spec.clone();
-    spec.capabilities = Some(Capabilities::of_agent());
-    site.cluster.apply(Command::RegisterNode { spec });
-    let mut site = moved(site);
+    let mut site = moved(before_move());
     site.begin("n1", "n0");
     site.pause();
     site.choose("n0");
@@ -139,7 +126,7 @@ fn a_move_back_that_a_choice_has_cancelled_stays_so_after_a_recovery() {
 
 #[test]
 fn the_duplicate_of_an_outdated_copy_awaits_a_choice() {
-    let mut site = moved(before_move(5));
+    let mut site = moved(before_move());
     let identity = site.disks[&on("n0")].clone();
     site.disks.insert(on("n2"), identity);
     site.settle();
@@ -152,7 +139,7 @@ fn the_duplicate_of_an_outdated_copy_awaits_a_choice() {
 #[test]
 fn a_system_job_gets_its_own_copy_beside_an_outdated_one() {
     for disaster in DISASTERS {
-        let mut site = disaster(moved(before_move(5)));
+        let mut site = disaster(moved(before_move()));
         assert_eq!(destination(&mut site), "n1");
         let spec = with_data("each", "", "per: node");
         let grants = site.cluster.state.volume_grants(&spec.id(), &spec, 0, &on("n0").node);

@@ -49,7 +49,7 @@ impl Site {
     }
 
     fn with_backup_that_starts(start: bool) -> Self {
-        let mut site = Self::new(5);
+        let mut site = Self::new();
         site.cluster.apply(Command::FoundCluster { cluster_id: 1 });
         let spec = BackupSpec::example().into();
         let put = BackupAction::Put { spec, sealed: RawBytes(Vec::new()), start };
@@ -394,13 +394,17 @@ fn with_returned_copy(mut site: Site) -> Site {
 
 #[test]
 fn a_returned_copy_is_not_saved_in_the_series_of_the_one_in_use() {
-    for format in [4, 5] {
-        let site = with_returned_copy(Site::new(format));
+    // Format 4 has recorded the same series for both.
+    for (site, has_same_series) in [(Site::of_format(4), true), (Site::new(), false)] {
+        let mut site = with_returned_copy(site);
+        if has_same_series {
+            site.cluster.upgrade();
+        }
         let volume = site.cluster.state.volumes().get(&data()).unwrap();
         let first = site.disks[&on("n0")].id();
         assert_eq!(volume.series_to_save(&on("n1")).as_deref(), first);
         assert_ne!(volume.series_to_save(&on("n0")).as_deref(), first);
-        assert_eq!(volume.copies[&on("n0")].series() == first, format == 4);
+        assert_eq!(volume.copies[&on("n0")].series() == first, has_same_series);
         assert!(volume.is_unused(&on("n0")) && !volume.is_unused(&on("n1")));
     }
 }

@@ -1,24 +1,14 @@
 //! Moves back, which keep the outdated copy whole until their switch.
 
 use super::*;
-use crate::model::capability::Capabilities;
 use crate::model::volume_move::{InactiveCopy, OutdatedTarget, StagedOutcome};
 
-/// With `db` on n1, its outdated copy on n0, and agents that make no staged copies.
-fn moved_site(format: u32) -> Site {
-    let mut site = Site::new(format);
+/// With `db` on n1, and its outdated copy on n0.
+fn moved_site() -> Site {
+    let mut site = Site::new();
     assert_eq!(site.run(db("n0")), ["n0"]);
     site.begin("n0", "n1");
     site.finish();
-    site
-}
-
-/// The same, with an agent of this release on n0.
-fn upgraded_site() -> Site {
-    let mut site = moved_site(5);
-    let mut spec = site.cluster.state.node(&on("n0").node).unwrap().spec.clone();
-    spec.capabilities = Some(Capabilities::of_agent());
-    site.cluster.apply(Command::RegisterNode { spec });
     site
 }
 
@@ -38,7 +28,7 @@ fn an_outdated_copy_stays_as_it_is_if_a_move_back_ends_without_a_switch() {
         |site| assert!(site.take(MoveStep::Fail("not enough free disk space".into()))),
     ];
     for end in ends {
-        let mut site = upgraded_site();
+        let mut site = moved_site();
         let before = old_copy(&site);
         let until = site.cluster.state.outdated_until(&before);
         assert!(until.is_some());
@@ -59,7 +49,7 @@ fn an_outdated_copy_stays_as_it_is_if_a_move_back_ends_without_a_switch() {
 
 #[test]
 fn an_outdated_copy_outlasts_the_source_of_a_move_back() {
-    let mut site = upgraded_site();
+    let mut site = moved_site();
     let before = old_copy(&site);
     site.begin("n1", "n0");
     site.lose("n1");
@@ -71,7 +61,7 @@ fn an_outdated_copy_outlasts_the_source_of_a_move_back() {
 
 #[test]
 fn only_a_known_switch_lets_a_staged_copy_replace_its_volume() {
-    let mut site = upgraded_site();
+    let mut site = moved_site();
     let of_other_cluster = |site: &Site| {
         let state = &site.cluster.state;
         state.staged_outcome(&on("n0").node, &data(), !state.cluster_id(), 2)
@@ -87,7 +77,7 @@ fn only_a_known_switch_lets_a_staged_copy_replace_its_volume() {
 
 #[test]
 fn the_choice_of_an_outdated_copy_cancels_a_move_back_whose_source_is_lost() {
-    let mut site = upgraded_site();
+    let mut site = moved_site();
     site.begin("n1", "n0");
     site.pause();
     site.lose("n1");
@@ -100,7 +90,7 @@ fn the_choice_of_an_outdated_copy_cancels_a_move_back_whose_source_is_lost() {
 
 #[test]
 fn a_move_back_does_not_switch_to_a_copy_that_was_restored_meanwhile() {
-    let mut site = upgraded_site();
+    let mut site = moved_site();
     site.begin("n1", "n0");
     site.pause();
     site.restore_copy("n0");
@@ -108,40 +98,24 @@ fn a_move_back_does_not_switch_to_a_copy_that_was_restored_meanwhile() {
 }
 
 #[test]
-fn a_move_back_overwrites_on_request_or_where_it_can_keep_nothing() {
-    for (mut site, overwrite, expected) in [
-        (upgraded_site(), true, OutdatedTarget::GivenUp),
-        (moved_site(5), false, OutdatedTarget::OldAgent),
-        (moved_site(4), false, OutdatedTarget::OldFormat),
-    ] {
-        let back = MoveOrder { overwrite, ..order("n1", "n0") };
-        let members = site.cluster.state.check_move(&back, None).unwrap();
-        assert_eq!(site.cluster.state.outdated_targets(&back, &members), [(data(), expected)]);
-        let start = Command::from(MoveChange::Start(back));
-        assert_eq!(start.format(), if overwrite { 5 } else { 4 });
-        site.cluster.apply(start);
-        site.prepare();
-        assert_eq!(site.inactive("n0"), Some("incomplete"));
-    }
+fn a_move_back_overwrites_on_request() {
+    let mut site = moved_site();
+    let back = MoveOrder { overwrite: true, ..order("n1", "n0") };
+    let members = site.cluster.state.check_move(&back, None).unwrap();
+    assert_eq!(
+        site.cluster.state.outdated_targets(&back, &members),
+        [(data(), OutdatedTarget::GivenUp)]
+    );
+    site.cluster.apply(MoveChange::Start(back).into());
+    site.prepare();
+    assert_eq!(site.inactive("n0"), Some("incomplete"));
 }
 
 #[test]
-fn a_drain_overwrites_no_outdated_copy_from_format_5() {
-    for (mut site, to, status) in [
-        (upgraded_site(), "n0", "outdated"),
-        (moved_site(5), "n2", "outdated"),
-        (moved_site(4), "n0", "incomplete"),
-    ] {
-        site.drain("n1");
-        site.prepare();
-        assert_eq!(site.last_move().order.to.as_str(), to);
-        assert_eq!(site.inactive("n0"), Some(status));
-    }
-
-    let mut site = moved_site(5);
-    site.cluster.apply(Command::SetEligibility { node: on("n2").node, eligible: false });
+fn a_drain_overwrites_no_outdated_copy() {
+    let mut site = moved_site();
     site.drain("n1");
-    let state = &site.cluster.state;
-    let left = drained_volumes(state, state.node(&on("n1").node).unwrap(), true).next().unwrap();
-    assert!(left.order.unwrap_err().ends_with("orch volume move data --to n0 --overwrite"));
+    site.prepare();
+    assert_eq!(site.last_move().order.to.as_str(), "n0");
+    assert_eq!(site.inactive("n0"), Some("outdated"));
 }

@@ -140,7 +140,7 @@ fn the_wait_outlasts_the_move_and_ends_with_the_writers_job() {
 
 /// `db` runs alone, and a move to n1 has begun.
 fn alone(has_database: bool) -> Site {
-    let mut site = Site::new(5);
+    let mut site = Site::new();
     assert_eq!(site.run(db("n0")), ["n0"]);
     site.begin("n0", "n1");
     if has_database {
@@ -200,9 +200,9 @@ fn the_writer_starts_first_on_a_copy_that_replaces_a_lost_one() {
 #[test]
 fn services_that_shared_a_database_share_the_next_copy_or_the_move_fails() {
     // Their agent has reported nothing since the upgrade.
-    let mut site = Site::with_db();
+    let mut site = Site::of_format(4).running_db();
     assert_eq!(site.run(with_data("app", "", "replicas: 1")), ["n0"]);
-    site.cluster.apply(Command::RaiseFormat { format: 5 });
+    site.cluster.upgrade();
     site.begin("n0", "n1");
     let mut site = pause(site);
     assert!(site.take(switch()));
@@ -216,30 +216,4 @@ fn services_that_shared_a_database_share_the_next_copy_or_the_move_fails() {
     report_wait(&mut site);
     assert!(site.take(MoveStep::Settle));
     assert_eq!(site.last_move().error.as_deref(), Some("app did not become ready on n1"));
-}
-
-#[test]
-fn below_format_5_a_database_of_two_services_does_not_move() {
-    for (format, keys, has_database, is_refused) in [
-        (4, "", true, true),
-        (4, "", false, false),
-        (4, "read_only: true", true, false),
-        (4, "writers: many", true, false),
-        (5, "", true, false),
-    ] {
-        let mut site = Site::new(format);
-        site.run(db("n0"));
-        site.run(with_data("app", keys, "replicas: 1"));
-        let refusal = |site: &Site| {
-            let state = &site.cluster.state;
-            let order = order("n0", "n1");
-            let members = state.check_move(&order, None).unwrap();
-            state.rival_writer_refusal(&order, &members, &data(), has_database)
-        };
-        let why = refusal(&site);
-        assert_eq!(why.is_some(), is_refused, "{format} {keys}");
-        assert!(why.is_none_or(|why| why.starts_with("app and db both write")));
-        site.cluster.apply(Command::StopJob { job: "app".parse().unwrap(), purge: false });
-        assert_eq!(refusal(&site), None);
-    }
 }

@@ -2,12 +2,11 @@
 
 use super::*;
 use crate::model::allocation::ReportKind;
-use crate::model::capability::Capabilities;
 use crate::model::volume_move::{MoveUndo, StagedOutcome};
 use crate::state::volumes::CopyOriginKind;
 
-fn switched(format: u32, begin: fn(&mut Site)) -> Site {
-    let mut site = Site::new(format);
+fn switched(begin: fn(&mut Site)) -> Site {
+    let mut site = Site::new();
     assert_eq!(site.run(db("n0")), ["n0"]);
     begin(&mut site);
     site.pause();
@@ -56,7 +55,7 @@ impl Site {
 
 #[test]
 fn a_move_is_undone_once_its_allocations_have_ended_without_a_start() {
-    let mut site = switched(5, by_operator);
+    let mut site = switched(by_operator);
     site.fail_start(AllocStatus::Starting);
     assert_eq!(site.last_move().undo, MoveUndo::Stopping);
     assert!(!site.take(MoveStep::SwitchBack), "its next attempt may succeed");
@@ -81,12 +80,9 @@ fn a_move_is_undone_once_its_allocations_have_ended_without_a_start() {
 
 #[test]
 fn the_target_of_an_undone_move_back_gets_its_staged_data() {
-    let mut site = switched(5, |site| {
+    let mut site = switched(|site| {
         site.begin("n0", "n1");
         site.finish();
-        let mut spec = site.cluster.state.node(&on("n0").node).unwrap().spec.clone();
-        spec.capabilities = Some(Capabilities::of_agent());
-        site.cluster.apply(Command::RegisterNode { spec });
         site.begin("n1", "n0");
     });
     site.fail_start(AllocStatus::Starting);
@@ -122,7 +118,7 @@ fn what_may_have_written_to_the_new_copy_or_a_drain_prevents_an_undo() {
         },
     ];
     for disturb in disturbances {
-        let mut site = switched(5, by_operator);
+        let mut site = switched(by_operator);
         site.fail_start(AllocStatus::Starting);
         disturb(&mut site);
         site.lead();
@@ -133,15 +129,8 @@ fn what_may_have_written_to_the_new_copy_or_a_drain_prevents_an_undo() {
 }
 
 #[test]
-fn a_move_is_not_undone_below_format_5() {
-    let mut site = switched(4, by_operator);
-    site.fail_start(AllocStatus::Failed);
-    assert!(site.last_move().is_active() && site.last_move().phase == MovePhase::Switched);
-}
-
-#[test]
 fn the_old_copy_of_a_drain_stays_until_the_job_has_been_ready() {
-    let mut site = switched(5, |site| {
+    let mut site = switched(|site| {
         site.drain("n0");
         site.prepare();
     });
@@ -166,7 +155,7 @@ fn the_old_copy_of_a_drain_stays_until_the_job_has_been_ready() {
 
 #[test]
 fn an_operator_goes_back_while_the_move_still_waits() {
-    let mut site = switched(5, by_operator);
+    let mut site = switched(by_operator);
     site.settle();
     assert!(site.last_move().is_active());
     site.choose("n0");
