@@ -1,56 +1,28 @@
-//! The released formats, as their releases write and apply them. Each scenario has three files in
-//! `tests/golden/format-N`, which never change:
+//! The released formats, as their releases write and apply them. The files in `tests/golden/format-N`
+//! never change:
 //!
-//! - `NAME.log`: its log entries, each after its length;
+//! - `NAME.log`: log entries, each after its length, for an empty state of that format;
 //! - `NAME.txt`: for each entry the reply, and digests of its events and of the snapshot after it;
-//!   from format 3 on also its work, which decides where a log entry ends;
-//! - `NAME.snapshot`: the last snapshot.
+//!   from format 3 on also its work, which decides where a log entry ends. Without a log beside it,
+//!   it is that of an earlier format's log;
+//! - `NAME.snapshot`, for some: the last snapshot.
 //!
-//! The logs of `format_2` and `format_3` are also applied to a state of each later released format,
-//! which has only their `NAME.txt`.
+//! With `ORCH_UPDATE_GOLDEN`, an empty `NAME.txt` is written.
 
-mod format_2;
-pub(super) mod format_3;
-pub(super) mod format_4;
-mod log;
-mod rules_4;
+mod limits;
 
 use std::collections::BTreeSet;
 use std::fmt::{Debug, Write as _};
+use std::sync::LazyLock;
 
 use serde::de::DeserializeOwned;
 use xxhash_rust::xxh3::xxh3_64;
 
-use self::format_2::{json, provider, put_secret, secret, token};
-use self::log::*;
-use super::golden::golden;
+use super::golden::{golden, golden_path, read_golden};
 use super::*;
-use crate::jobfile::{self, Format};
-use crate::model::access::{
-    ApiToken, Authority, Digest, IssuedCertificate, JoinToken, MemberId, MemberRole, Permission,
-    Role,
-};
-use crate::model::backup::{BackupId, BackupSpec, CopyBackup};
-use crate::model::capability::Capabilities;
-use crate::model::certificate::{
-    AcmeAccount, Certificate, CertificateOrigin, IssuanceFailure, RawBytes,
-};
-use crate::model::expression::Value;
-use crate::model::issuer::{AuthMethod, Issuer, OidcProvider, TokenHolder, User};
-use crate::model::marathon::{
-    self as app, AnonymousRequest, Declaration, DeploymentPlan, FormerVersion, Group, PlanAction,
-};
-use crate::model::ownership::{ClusterName, NameKind};
-use crate::model::policy::{ImageScanner, Policy, PolicyCheck, PolicyRule, ScanVerdict};
-use crate::model::project::SettingsPatch;
-use crate::model::quota::{Measure, Quota};
-use crate::model::role::{CustomRole, RoleBinding};
-use crate::model::secret::{SecretId, SecretVersion};
-use crate::model::source::SourceId;
+use crate::format::{FORMAT, FORMAT_MIN};
+use crate::model::policy::PolicyCheck;
 use crate::model::topic::Settlement;
-use crate::model::variable::Layer;
-use crate::model::volume::{VolumeId, VolumeIdentity};
-use crate::model::work::WorkMeter;
 use crate::state::access::AccessChange;
 use crate::state::alerts::AlertChange;
 use crate::state::autoscale::ScalingAction;
@@ -59,9 +31,7 @@ use crate::state::budgets::BudgetChange;
 use crate::state::certificates::CertificateChange;
 use crate::state::checks::StepDecision;
 use crate::state::frameworks::FrameworkChange;
-use crate::state::marathon::{
-    JobWrite, MarathonChange, MarathonDeploy, TargetVersion, VersionDeclaration,
-};
+use crate::state::marathon::MarathonChange;
 use crate::state::mesos_masters::MesosMasterChange;
 use crate::state::networks::NetworkEdit;
 use crate::state::notifications::NotificationChange;
@@ -71,148 +41,68 @@ use crate::state::pools::PoolChange;
 use crate::state::projects::ProjectChange;
 use crate::state::proxies::ProxyChange;
 use crate::state::roles::RoleChange;
-use crate::state::runs::{HookSecret, RunChange, RunSelection, RunVerb};
-use crate::state::secrets::{Resealed, SecretChange};
-use crate::state::sources::{PreviewStep, SourceAction, SyncFence, SyncStep, WriteAction};
+use crate::state::runs::{RunChange, RunVerb};
+use crate::state::secrets::SecretChange;
+use crate::state::sources::{PreviewStep, SourceAction, SyncStep, WriteAction};
 use crate::state::topics::{TopicChange, TopicOp};
-use crate::state::variables::{VariableChange, VariableEdit};
-use crate::state::volumes::{
-    CopyId, FoundVolume, MoveChange, MoveStep, OperationChange, OperationStep, VolumeChange,
-    VolumeListing,
-};
-use crate::state::znodes::{ZkExisting, ZkImportStep};
+use crate::state::variables::VariableEdit;
+use crate::state::volumes::{MoveChange, MoveStep, OperationChange, OperationStep, VolumeChange};
+use crate::state::znodes::ZkImportStep;
 
-type WriteLog = fn(&mut Log);
-
-/// A log, and the state that it is applied to.
+/// A log, and the format of the state that it is applied to.
 struct Scenario {
-    name: &'static str,
-    write: WriteLog,
-    log_format: u32,
-    state_format: u32,
+    name: String,
+    format: u32,
 }
 
 impl Scenario {
     fn log(&self) -> String {
-        format!("format-{}/{}.log", self.log_format, self.name)
+        let mut earlier = (1..=self.format).rev().map(|one| format!("format-{one}/{}.log", self.name));
+        earlier.find(|name| golden_path(name).exists()).unwrap()
     }
 
-    fn transcript(&self) -> String {
-        format!("format-{}/{}.txt", self.state_format, self.name)
-    }
-
-    fn snapshot(&self) -> Option<String> {
-        let is_own = self.log_format == self.state_format;
-        is_own.then(|| format!("format-{}/{}.snapshot", self.state_format, self.name))
+    fn file(&self, extension: &str) -> String {
+        format!("format-{}/{}.{extension}", self.format, self.name)
     }
 }
 
-fn scenarios() -> impl Iterator<Item = Scenario> {
-    let all = [
-        (&format_2::SCENARIOS[..], 2, 2),
-        (&format_2::SCENARIOS[..], 2, 3),
-        (&format_2::SCENARIOS[..], 2, 4),
-        (&format_3::SCENARIOS[..], 3, 3),
-        (&format_3::SCENARIOS[..], 3, 4),
-        (&format_4::SCENARIOS[..], 4, 4),
-        (&rules_4::SCENARIOS[..], 3, 3),
-        (&rules_4::SCENARIOS[..], 4, 4),
-    ];
-    all.into_iter().flat_map(|(logs, log_format, state_format)| {
-        logs.iter().map(move |&(name, write)| Scenario { name, write, log_format, state_format })
-    })
+/// The names of a format's files with an extension, in order.
+fn names(format: u32, extension: &str) -> BTreeSet<String> {
+    let files = std::fs::read_dir(golden_path(&format!("format-{format}"))).unwrap();
+    let files = files.map(|file| file.unwrap().file_name().into_string().unwrap());
+    files.filter_map(|file| Some(file.strip_suffix(extension)?.to_owned())).collect()
+}
+
+fn scenarios() -> Vec<Scenario> {
+    let mut all = Vec::new();
+    for format in 1..=FORMAT_MIN {
+        let mut transcripts = names(format, ".txt");
+        transcripts.remove("limits");
+        assert!(transcripts.is_superset(&names(format, ".log")), "a log has no transcript");
+        all.extend(transcripts.into_iter().map(|name| Scenario { name, format }));
+    }
+    all
 }
 
 /// One example of each variant that was added after the last released format.
-pub(super) fn later_commands() -> Vec<Command> {
-    let name = || "n1".parse().unwrap();
-    let capabilities = Capabilities::of_agent();
-    let backup = BackupId { project: Default::default(), name: "nightly".parse().unwrap() };
-    let mark = Some(crate::state::volumes::ListedMark::Newest(1));
-    let others = vec![
-        format_4::listing("n1", 0, vec![FoundVolume { mark, ..format_4::found("data", "1") }]),
-        Command::SetNodeCapabilities { node: name(), version: "0.5.0".into(), capabilities },
-        ProxyChange::SetCapabilities(name(), Some(Capabilities::of_proxy())).into(),
-        ProxyChange::SetUnresolved { node: name(), host: "n1".into(), proxies: Vec::new() }.into(),
-        Command::MarkTime { confirms: Some(Timestamp(1)), started_at: None },
-        MoveChange::Survey { node: name(), since: Timestamp(1), survey: Default::default() }.into(),
-        VolumeChange::AnonymousRemoved {
-            job: "db".parse().unwrap(),
-            replica: 0,
-            target: "/d".into(),
-        }
-        .into(),
-        Command::ChangeAccess(Box::new(AccessChange::RecordCertificate {
-            member: MemberId { role: MemberRole::Agent, name: "n1".to_owned() },
-            issue: 1,
-            certificate: IssuedCertificate { key: Digest([1; 32]), expires_at: Timestamp(1) },
-        })),
-        Command::ChangeRuns(Box::new(crate::state::runs::RunChange::StartAlone {
-            job: "web".parse().unwrap(),
-            by: "ann".into(),
-        })),
-        Command::ChangeRuns(Box::new(crate::state::runs::RunChange::MarkSucceeded {
-            job: "web".parse().unwrap(),
-            by: "ann".into(),
-        })),
-        Command::ResumeRestore,
-        SecretChange::RemoveUnchanged { id: secret("login", "shop"), version: 1 }.into(),
-        super::sources::leave(),
-        super::sources::read_head(),
-        VolumeChange::NodesConfirmed.into(),
-        VolumeChange::Chosen(crate::state::volumes::CopyChoice {
-            project: Default::default(),
-            node: name(),
-            copies: vec![crate::model::volume::VolumeId { name: "data".into(), is_process: false }],
-            jobs: Default::default(),
-            scope: Default::default(),
-        })
-        .into(),
-        MoveChange::Step { id: 1, epoch: 1, step: MoveStep::Undo("no program".into()) }.into(),
-        MoveChange::Step { id: 1, epoch: 1, step: MoveStep::SwitchBack }.into(),
-        MoveChange::Step {
-            id: 1,
-            epoch: 1,
-            step: MoveStep::MarkedSwitch(Default::default(), Vec::new()),
-        }
-        .into(),
-        BackupAction::Compared { run: 1, open: vec![Default::default()], repaired: Vec::new() }
-            .on(&backup),
-        BackupAction::AcceptLoss("data".into()).on(&backup),
-        BackupAction::Suspend.on(&backup),
-        BackupAction::AcceptExpiry.on(&backup),
-        BackupAction::Counted { run: 1, census: Default::default() }.on(&backup),
-        BackupAction::Wrote { run: 1, snapshot: "a".into() }.on(&backup),
-        BackupAction::Uncount("a".into(), Default::default()).on(&backup),
-    ];
-    [
-        others,
-        super::volumes::operation_changes(),
-        super::images::examples(),
-        super::topics::subject_changes(),
-        super::networks::replica_changes(1, 1, 2),
-        super::networks::command_changes(1, 1),
-        super::job_releases::examples(),
-    ]
-    .concat()
+fn later_commands() -> Vec<Command> {
+    Vec::new()
 }
 
-#[test]
-fn commands_are_encoded_as_released() {
-    for scenario in scenarios() {
-        if scenario.log_format == scenario.state_format {
-            let mut log = Log::new(scenario.state_format);
-            (scenario.write)(&mut log);
-            golden(&scenario.log(), &log.bytes);
-        }
-        if std::env::var_os("ORCH_UPDATE_GOLDEN").is_some() {
-            let (transcript, state) = replay(&scenario, |state| state);
-            golden(&scenario.transcript(), transcript.as_bytes());
-            if let Some(name) = scenario.snapshot() {
-                golden(&name, &bytes_of(&state));
+/// A command of each kind that the pinned logs have, and the later ones.
+pub(super) fn examples() -> Vec<Command> {
+    static ALL: LazyLock<Vec<Command>> = LazyLock::new(|| {
+        let mut kinds = BTreeMap::new();
+        for format in 1..=FORMAT_MIN {
+            for name in names(format, ".log") {
+                for (_, request) in entries(&format!("format-{format}/{name}.log")) {
+                    kinds.entry(variants_in(&request.command)).or_insert(request.command);
+                }
             }
         }
-    }
+        kinds.into_values().chain(later_commands()).collect()
+    });
+    ALL.clone()
 }
 
 #[test]
@@ -227,34 +117,15 @@ fn released_entries_are_applied_as_released_after_each_snapshot() {
 }
 
 #[test]
-fn limits_are_applied_as_released() {
-    for format in [3, 4] {
-        let mut results = String::new();
-        for (name, write) in rules_4::LONG_SCENARIOS {
-            let mut log = Log::new(format);
-            write(&mut log);
-            let bytes = bytes_of(&log.state);
-            let read = snapshot::read(&mut bytes.as_slice()).unwrap();
-            assert_eq!(read.checksum(), log.state.checksum(), "{name} is read differently");
-            let digest = xxh3_64(&bytes) as u32;
-            writeln!(results, "{name} snapshot={digest:08x} work={}", log.work).unwrap();
-        }
-        golden(&format!("format-{format}/limits.txt"), results.as_bytes());
-    }
-}
-
-#[test]
 fn every_variant_has_a_pinned_example() {
-    assert!(format_3::examples().iter().all(|command| command.format() == 3));
-    assert!(format_4::examples().iter().all(|command| command.format() == 4));
     let later = later_commands();
-    assert!(later.iter().all(|command| command.format() > 4), "pin it instead");
+    assert!(later.iter().all(|command| command.format() == FORMAT), "pin it instead");
     let mut found: BTreeSet<String> = later.iter().flat_map(variants_in).collect();
     for scenario in scenarios() {
-        let transcript = text(&scenario.transcript());
+        let transcript = text(&scenario.file("txt"));
         for ((_, request), line) in entries(&scenario.log()).iter().zip(transcript.lines()) {
-            assert!(request.command.format() <= scenario.log_format, "{line}");
-            if scenario.state_format == 4 && line.ends_with(" ok") {
+            assert!(request.command.format() <= FORMAT_MIN, "{line}");
+            if line.ends_with(" ok") {
                 found.extend(variants_in(&request.command));
             }
         }
@@ -413,17 +284,12 @@ fn variants_in(command: &Command) -> Vec<String> {
     all
 }
 
-fn file(name: &str) -> Vec<u8> {
-    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/golden");
-    std::fs::read(format!("{directory}/{name}")).unwrap()
-}
-
 fn text(name: &str) -> String {
-    String::from_utf8(file(name)).unwrap()
+    String::from_utf8(read_golden(name)).unwrap()
 }
 
 fn empty(format: u32) -> State {
-    let mut state = State::default();
+    let mut state = State::before_log();
     state.apply(Stamp::default(), &Command::RaiseFormat { format }.into());
     state
 }
@@ -436,7 +302,7 @@ fn entry(at: Timestamp, request: &Request) -> Vec<u8> {
 
 /// The pinned entries of a log. Decoding loses nothing of them.
 fn entries(name: &str) -> Vec<(Timestamp, Request)> {
-    let bytes = file(name);
+    let bytes = read_golden(name);
     let mut rest = bytes.as_slice();
     let mut all = Vec::new();
     while let Some((length, after)) = rest.split_first_chunk() {
@@ -451,7 +317,7 @@ fn entries(name: &str) -> Vec<(Timestamp, Request)> {
 
 /// Applies the pinned entries, with `between` after each; returns the transcript and the state.
 fn replay(scenario: &Scenario, between: fn(State) -> State) -> (String, State) {
-    let mut state = empty(scenario.state_format);
+    let mut state = empty(scenario.format);
     let mut transcript = String::new();
     for ((at, request), index) in entries(&scenario.log()).into_iter().zip(1..) {
         let ApplyOutcome { reply, events, work, .. } = state.apply(Stamp { index, at }, &request);
@@ -464,7 +330,7 @@ fn replay(scenario: &Scenario, between: fn(State) -> State) -> (String, State) {
                 .map(|bytes| xxh3_64(&bytes) as u32);
         let word = request.command.as_str();
         let count = events.len();
-        let work = if scenario.state_format < 3 { String::new() } else { format!("work={work} ") };
+        let work = if scenario.format < 3 { String::new() } else { format!("work={work} ") };
         writeln!(
             transcript,
             "{index} {word} reply={reply:08x} events={count}:{emitted:08x} snapshot={snapshot:08x} \
@@ -479,16 +345,21 @@ fn replay(scenario: &Scenario, between: fn(State) -> State) -> (String, State) {
 fn assert_replays(between: fn(State) -> State) {
     for scenario in scenarios() {
         let (transcript, state) = replay(&scenario, between);
-        let name = scenario.transcript();
+        let name = scenario.file("txt");
+        if std::env::var_os("ORCH_UPDATE_GOLDEN").is_some() && text(&name).is_empty() {
+            std::fs::write(golden_path(&name), &transcript).unwrap();
+        }
         let released = text(&name);
         for (found, released) in transcript.lines().zip(released.lines()) {
             assert_eq!(found, released, "the first entry of {name} that is applied differently");
         }
         assert_eq!(transcript.len(), released.len(), "{name}");
-        let Some(name) = scenario.snapshot() else { continue };
-        let snapshot = file(&name);
-        assert!(bytes_of(&state) == snapshot, "{name} is written differently");
-        let read = snapshot::read(&mut snapshot.as_slice()).unwrap();
-        assert_eq!(read.checksum(), state.checksum(), "{name} is read differently");
+        let name = scenario.file("snapshot");
+        if golden_path(&name).exists() {
+            let snapshot = read_golden(&name);
+            assert!(bytes_of(&state) == snapshot, "{name} is written differently");
+            let read = snapshot::read(&mut snapshot.as_slice()).unwrap();
+            assert_eq!(read.checksum(), state.checksum(), "{name} is read differently");
+        }
     }
 }
