@@ -196,14 +196,13 @@ impl fmt::Display for Quota {
 }
 
 /// Splits `cpu=4,memory=8Gi,gpu=none` into measures and checked amounts as they are written; `none`
-/// alone removes all but `messages` and `images`, which older releases don't know.
+/// alone removes all.
 ///
 /// # Errors
 /// What is wrong with the text.
 pub fn parse_pairs(text: &str) -> Result<Vec<(Measure, Option<&str>)>, String> {
     if text.trim() == "none" {
-        let all = Measure::ALL.iter().filter(|measure| measure.concerns_jobs());
-        return Ok(all.map(|measure| (*measure, None)).collect());
+        return Ok(Measure::ALL.iter().map(|measure| (*measure, None)).collect());
     }
     let mut found: Vec<(Measure, Option<&str>)> = Vec::new();
     for part in text.split(',') {
@@ -285,6 +284,13 @@ mod tests {
             let error = parse_pairs(bad).unwrap_err();
             assert!(error.contains(said), "{bad}: {error}");
         }
+    }
+
+    #[test]
+    fn none_removes_every_measure() {
+        let mut max = quota("cpu=1,messages=1Gi,images=1Gi");
+        max.edit(&parse_pairs("none").unwrap().into_iter().map(|(one, _)| (one, None)).collect());
+        assert!(max.is_empty(), "{max}");
     }
 
     #[test]
