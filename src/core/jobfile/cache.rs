@@ -62,7 +62,6 @@ mod tests {
             let jobs = read(&file(&format!("command: x, cache: {value}")), Format::Yaml).unwrap();
             let workflow = jobs[0].workflow.as_ref().unwrap();
             assert_eq!(workflow.steps[0].cache().map(|cache| cache.max_age.0 / 86_400_000), days);
-            assert_eq!(workflow.needs_format_3(), days.is_some());
             let written = writer::with_secrets(&jobs[0]).to_string();
             assert_eq!(read(&written, Format::Json).unwrap(), jobs);
         }

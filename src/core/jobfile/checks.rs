@@ -164,7 +164,6 @@ mod tests {
              checks: { errors: 1%, latency: +20%, query: 'up > 0', job: smoke-test }",
         );
         let job = read(&text, Format::Yaml).unwrap().remove(0);
-        assert!(job.needs_format_3());
         assert_eq!(job.update.steps.as_ref().unwrap().checks.latency, Some(200));
         assert_eq!(read(&writer::with_secrets(&job).to_string(), Format::Json).unwrap(), [job]);
     }

@@ -202,7 +202,7 @@ const NOT_IN_WORKFLOWS: [&str; 12] = [
     "endpoint_mode",
 ];
 /// Keys that have no effect on a workflow.
-const IGNORED_IN_WORKFLOWS: [&str; 3] = ["disconnect", "shutdown_delay", "publish_not_ready"];
+const IDLE_IN_WORKFLOWS: [&str; 3] = ["disconnect", "shutdown_delay", "publish_not_ready"];
 
 /// Whether it has steps, or is a batch job with a trigger.
 fn is_workflow(fields: &Fields<'_>, report: &mut Diagnostics) -> bool {
@@ -228,20 +228,13 @@ fn is_workflow(fields: &Fields<'_>, report: &mut Diagnostics) -> bool {
     for item in NOT_IN_WORKFLOWS.iter().filter_map(|key| fields.get(key)) {
         item.invalid(report, "is not possible in a job with steps or a trigger; remove it");
     }
-    let ignored = IGNORED_IN_WORKFLOWS.into_iter().chain(steps.then_some("parallelism"));
-    for item in ignored.filter_map(|key| fields.get(key)) {
-        item.ignored(report, "in a job with steps or a trigger");
+    let idle = IDLE_IN_WORKFLOWS.into_iter().chain(steps.then_some("parallelism"));
+    for item in idle.filter_map(|key| fields.get(key)) {
+        item.without_effect(report, "in a job with steps or a trigger");
     }
     let of_steps = keys::names(&keys::TASK).chain(["retries", "completions"]);
-    for key in of_steps.filter(|key| steps && *key != "labels") {
-        match fields.get(key) {
-            // Release 0.2.0 accepted this spelling.
-            Some(item) if key == "stop_grace" => item.ignored(report, "in a job with steps"),
-            Some(item) => {
-                item.invalid(report, "belongs to a step; move it to one of those under steps")
-            }
-            None => {}
-        }
+    for item in of_steps.filter(|key| steps && *key != "labels").filter_map(|key| fields.get(key)) {
+        item.invalid(report, "belongs to a step; move it to one of those under steps");
     }
     true
 }

@@ -98,21 +98,18 @@ pub fn read_in(
     format: Format,
     project: &ProjectName,
 ) -> Result<Vec<JobSpec>, Vec<Problem>> {
-    read_with_warnings(None, text, format, project).map(|(jobs, _)| jobs)
+    read_with_loader(None, text, format, project)
 }
 
-/// Jobs, and for each the warnings about its keys without effect.
-pub type JobsWithWarnings = (Vec<JobSpec>, Vec<Vec<String>>);
-
-/// Like [`read_in`], with warnings, and a loader for the files that the job file refers to.
-pub fn read_with_warnings(
+/// Like [`read_in`], with a loader for the files that the job file refers to.
+pub fn read_with_loader(
     loader: Option<Box<dyn FileLoader>>,
     text: &str,
     format: Format,
     project: &ProjectName,
-) -> Result<JobsWithWarnings, Vec<Problem>> {
+) -> Result<Vec<JobSpec>, Vec<Problem>> {
     let mut report = loader.map(Diagnostics::with_loader).unwrap_or_default();
-    let jobs = jobs(text, format, project, &mut report).into_iter().unzip();
+    let jobs = jobs(text, format, project, &mut report);
     report.explain_spaces(0, text);
     report.finish().map_or(Ok(jobs), Err)
 }
@@ -122,7 +119,7 @@ fn jobs(
     format: Format,
     project: &ProjectName,
     report: &mut Diagnostics,
-) -> Vec<(JobSpec, Vec<String>)> {
+) -> Vec<JobSpec> {
     let documents = documents(text, format, report);
     let nodes: Vec<&Node> = items(&documents).collect();
     if let Some(node) = nodes.get(JOB_FILE_DOCUMENTS_MAX) {
@@ -142,7 +139,7 @@ fn jobs(
             let message = format!("{} is already defined in line {line}; rename one", job.id());
             report.add(node.at, "job", message);
         }
-        jobs.push((job, std::mem::take(&mut report.ignored)));
+        jobs.push(job);
     }
     jobs
 }

@@ -34,8 +34,6 @@ pub enum DiagnosticKind {
 pub(super) struct Diagnostics {
     problems: Vec<(Problem, DiagnosticKind)>,
     omitted: usize,
-    /// Warnings about keys without effect.
-    pub(super) ignored: Vec<String>,
     /// Loads the files that it refers to; none if it was sent to a server.
     pub(super) loader: Option<Box<dyn FileLoader>>,
     /// The number of the file that is being parsed.
@@ -210,11 +208,9 @@ impl<'n> Item<'n> {
         report.add(self.node.at, &self.path, message);
     }
 
-    /// Warns of a key that has no effect here, and that an earlier release has accepted.
-    pub(super) fn ignored(&self, report: &mut Diagnostics, place: &str) {
-        if report.ignored.len() < JOB_FILE_PROBLEMS_MAX {
-            report.ignored.push(format!("{} has no effect {place}; remove it", self.path));
-        }
+    /// Reports a key that has no effect in this `place`.
+    pub(super) fn without_effect(&self, report: &mut Diagnostics, place: &str) {
+        self.invalid_as_written(report, format!("has no effect {place}; remove it"));
     }
 
     fn invalid_type(&self, report: &mut Diagnostics, expected: &str) {

@@ -132,9 +132,6 @@ pub fn read_definitions(
         let mut owner = None;
         if node.get("job").is_some() {
             let spec = job::read(node, project, &mut report);
-            for warning in std::mem::take(&mut report.ignored) {
-                report.loader.iter().for_each(|loader| loader.warn(warning.clone()));
-            }
             owner = spec.as_ref().map(|spec| spec.project.clone());
             found.jobs.extend(spec.map(|spec| (line, spec)));
         } else if node.get("policy").is_some() {

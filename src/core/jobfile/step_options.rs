@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn options_are_written_as_they_are_read_and_need_format_3() {
+    fn options_are_written_as_they_are_read() {
         for keys in [
             "warm: true",
             "networks: { n: { scope: cluster } }",
@@ -199,7 +199,6 @@ mod tests {
             "questions: { a: {}, b: { type: number, default: 3, timeout: 1m }, c: { default: '' } }",
         ] {
             let spec = step(&format!("image: a, run: x, {keys}")).unwrap();
-            assert!(spec.needs_format_3(), "{keys}");
             let written = writer::with_secrets(&spec).to_string();
             assert_eq!(read(&written, Format::Json).unwrap(), [spec]);
         }

@@ -138,12 +138,7 @@ fn step(
         only(&["concurrency", "image", "command"], kind, report);
         let others = keys::names(&keys::TASK).filter(|key| !["image", "command"].contains(key));
         let others: Vec<_> = others.chain(["placement"]).collect();
-        if publish.is_some() {
-            only(&others, kind, report);
-        }
-        for item in others.iter().filter_map(|key| fields.get(key)) {
-            item.ignored(report, "on a step that runs no task");
-        }
+        only(&others, kind, report);
         only(&crate::step_options::KEYS, kind, report);
     }
     if gate.is_some() {
@@ -152,7 +147,7 @@ fn step(
     } else if let Some(item) = fields.get("max_parallel")
         && fields.get("matrix").is_none()
     {
-        item.ignored(report, "without a matrix");
+        item.without_effect(report, "without a matrix");
     }
     // Without a value, these would let through what they should stop.
     for key in ["gate", "from", "when", "publish"] {
@@ -347,7 +342,7 @@ fn read_gate(
         2 => {
             let item = needed("for", "say how long, for example 10m")?;
             if let Some(item) = fields.get("timeout") {
-                item.ignored(report, "on a sleep gate");
+                item.without_effect(report, "on a sleep gate");
             }
             let timeout = item.duration(report, Millis(1)..=LONGEST_WINDOW)?;
             return Some(Gate {

@@ -111,7 +111,7 @@ mod tests {
     use crate::{Format, read, writer};
 
     #[test]
-    fn keys_with_topics_are_written_as_they_were_read_and_need_format_3() {
+    fn keys_with_topics_are_written_as_they_were_read() {
         for keys in [
             "image: a\ntrigger: { topic: shop/orders }",
             "image: a\nautoscale: { max: 9, backlog: { topic: shop/orders, per_replica: 100 } }",
@@ -121,7 +121,7 @@ mod tests {
              subject: a.b, key: k, id: i, delay: 5m } } }",
         ] {
             let jobs = read(&format!("job: a\n{keys}"), Format::Yaml).unwrap();
-            assert!(jobs[0].needs_format_3() && jobs[0].topic_uses().len() == 1, "{keys}");
+            assert_eq!(jobs[0].topic_uses().len(), 1, "{keys}");
             let text = writer::with_secrets(&jobs[0]).to_string();
             assert_eq!(read(&text, Format::Json).unwrap(), jobs);
         }

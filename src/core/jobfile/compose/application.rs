@@ -245,7 +245,7 @@ pub(super) fn application(
         spread: flags.spread || choice.spread,
         directory_volumes: None,
         groups: BTreeMap::new(),
-        links: links::read(&active, &mut notes),
+        links: links::read(&active, &mut notes, report),
         network_names: network::distinct_names(networks, all, &mut notes),
         directory,
         home,

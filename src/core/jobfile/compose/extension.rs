@@ -100,33 +100,33 @@ pub(super) fn write(service: &ComposeService<'_>, job: &mut MapBuilder, report: 
 }
 
 /// Sets `writers` of a mount, which takes precedence over that of its volume. `is_plain`: it mounts a
-/// named volume without a driver. Nothing is an error, since earlier releases ignored all of it.
+/// named volume without a driver.
 pub(super) fn write_mount(
-    service: &str,
+    item: &Item<'_>,
     mount: &mut MapBuilder,
     is_plain: bool,
-    notes: &mut ServiceNotes,
+    report: &mut Diagnostics,
 ) {
-    let Some(extension) = mount.get("x-orch").cloned() else { return };
-    if !matches!(extension.value, Value::Map(_)) {
-        notes.add(
-            service,
-            "x-orch of a mount has no effect; use a map, for example { writers: many }",
-        );
-    }
-    for Entry { key, value, .. } in extension.entries() {
-        let remedy = match (key.as_str(), value.as_str()) {
-            ("writers", _) if !is_plain => "it applies to named volumes without a driver only",
+    let Some(node) = mount.get("x-orch").cloned() else { return };
+    let extension = Item { node: &node, path: format!("{}.x-orch", item.path) };
+    let fields = extension.fields(report, "a map, for example { writers: many }");
+    for (key, _, item) in fields.iter().flat_map(Fields::each) {
+        let problem = match (key, item.node.as_str()) {
+            ("writers", _) if !is_plain => {
+                "applies to named volumes without a driver only; remove it"
+            }
             ("writers", Some("one" | "many" | "exclusive")) => {
                 mount.remove(key);
-                mount.put(key, value.clone());
+                mount.put(key, item.node.clone());
                 continue;
             }
-            ("writers", _) => "use one, many or exclusive",
-            ("disposable" | "per_replica" | "move", _) => "set it for the volume, next to services",
-            _ => "the only valid key is writers",
+            ("writers", _) => "is not a valid value; use one, many or exclusive",
+            ("disposable" | "per_replica" | "move", _) => {
+                "has no effect on a mount; set it for the volume, next to services"
+            }
+            _ => "is not a key of a mount; the only valid key is writers",
         };
-        notes.add(service, format!("x-orch.{key} of a mount has no effect; {remedy}"));
+        item.invalid(report, problem);
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::keys::ServiceNotes;
 use super::load::texts;
 use super::merge::as_map;
+use crate::reader::Diagnostics;
 use crate::tree::Entry;
 
 /// By service.
@@ -16,8 +17,12 @@ pub(super) struct Links {
     pub(super) needs: BTreeMap<String, Vec<String>>,
 }
 
-/// A link that Compose would refuse, or that could never be met, gives no order, since earlier releases accept its file.
-pub(super) fn read(services: &[&Entry], notes: &mut ServiceNotes) -> Links {
+/// Refuses the links that Compose refuses.
+pub(super) fn read(
+    services: &[&Entry],
+    notes: &mut ServiceNotes,
+    report: &mut Diagnostics,
+) -> Links {
     let declared = |service: &Entry| {
         let needed = service.value.get("depends_on").map(|node| as_map(node.clone()));
         needed.iter().flat_map(|all| all.entries()).map(|entry| entry.key.clone()).collect()
@@ -28,8 +33,9 @@ pub(super) fn read(services: &[&Entry], notes: &mut ServiceNotes) -> Links {
     let mut alias_targets = BTreeMap::<String, String>::new();
     for service in services {
         let name = service.key.as_str();
+        let Some(list) = service.value.get("links") else { continue };
         let mut seen = BTreeSet::new();
-        for link in service.value.get("links").map(texts).unwrap_or_default() {
+        for link in texts(list) {
             let (target, alias) = link.split_once(':').unwrap_or((&link, ""));
             if !alias.is_empty() {
                 links.aliases.entry(target.to_owned()).or_default().insert(alias.to_owned());
@@ -46,18 +52,20 @@ pub(super) fn read(services: &[&Entry], notes: &mut ServiceNotes) -> Links {
             if !seen.insert(target.to_owned()) || order[name].contains(target) {
                 continue;
             }
-            let why = if !order.contains_key(target) {
-                "it is not an active service"
+            let mut refuse =
+                |message: String| report.add(list.at, &format!("services.{name}.links"), message);
+            if !order.contains_key(target) {
+                refuse(format!(
+                    "{target} is not an active service; add it, enable its profile, or remove the link"
+                ));
             } else if services.iter().any(|one| one.key == target && has_no_replicas(one)) {
-                "it has no replicas"
+                notes.add(name, format!("the link to {target} gives no order: it has no replicas"));
             } else if depends_on(&order, target, name) {
-                "that would be a cycle"
+                refuse(format!("the link to {target} closes a cycle; remove it"));
             } else {
                 order.entry(name).or_default().insert(target.to_owned());
                 links.needs.entry(name.to_owned()).or_default().push(target.to_owned());
-                continue;
-            };
-            notes.add(name, format!("the link to {target} gives no order: {why}"));
+            }
         }
     }
     links

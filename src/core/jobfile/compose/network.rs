@@ -254,11 +254,13 @@ pub(super) fn write(
         networks.put(&whole.name_of(whole.network_names.get(&key).unwrap_or(&key)), network.node());
     }
     if let Some(node) = service.get("deploy").and_then(|deploy| deploy.get("endpoint_mode")) {
-        // Release 0.3.0 accepted any value.
-        if has_cluster && matches!(node.as_str(), Some("vip" | "dnsrr")) {
+        if !matches!(node.as_str(), Some("vip" | "dnsrr")) {
+            let field = format!("services.{name}.deploy.endpoint_mode");
+            report.add(node.at, &field, "is not a valid value; use vip or dnsrr");
+        } else if has_cluster {
             job.put("endpoint_mode", node.clone());
         } else {
-            notes.add(name, "endpoint_mode has an effect only as vip or dnsrr, and with spread");
+            notes.add(name, "endpoint_mode has an effect only with spread");
         }
     }
     if !networks.is_empty() {

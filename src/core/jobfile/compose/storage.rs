@@ -135,7 +135,7 @@ pub(super) fn volumes(
             }
         }
         if source.as_ref().is_none_or(|source| source.starts_with(['/', '.', '~'])) {
-            extension::write_mount(service, &mut volume, false, notes);
+            extension::write_mount(&item, &mut volume, false, report);
         }
         match source {
             None => {}
@@ -191,7 +191,7 @@ pub(super) fn volumes(
                 let driver = engine.get("driver").and_then(Node::as_str);
                 let is_plain = driver.is_none_or(|driver| driver == "local")
                     && engine.get("driver_opts").is_none_or(|all| all.entries().is_empty());
-                extension::write_mount(service, &mut volume, is_plain, notes);
+                extension::write_mount(&item, &mut volume, is_plain, report);
             }
         }
         for (key, part) in [("bind", bind), ("volume", engine)] {
@@ -318,14 +318,15 @@ fn named(
     }
     let known = external.or_else(given).unwrap_or_else(own);
     volume.text("source", item.at(), known);
-    // An extension may hold anything, and was ignored by earlier releases.
-    if let Some(extension) =
-        fields.get("x-orch").filter(|item| matches!(item.node.value, Value::Map(_)))
-    {
-        for (key, _, item) in extension.fields(report, "a map").iter().flat_map(Fields::each) {
+    if let Some(extension) = fields.get("x-orch") {
+        let keys = extension.fields(report, "a map, for example { writers: many }");
+        for (key, _, item) in keys.iter().flat_map(Fields::each) {
             match key {
                 "disposable" | "per_replica" | "writers" | "move" => volume.copy(key, Some(item)),
-                _ => notes.add("", format!("x-orch.{key} of a volume has no effect")),
+                _ => item.invalid(
+                    report,
+                    "is not a key of a volume; use disposable, per_replica, writers or move",
+                ),
             }
         }
     }

@@ -9,9 +9,9 @@ fn checked(keys: &str) -> String {
 }
 
 #[test]
-fn host_and_headers_are_written_again_and_need_format_5() {
+fn host_and_headers_are_written_again() {
     let job = one(&checked("host: 'a.example:8000', headers: { X-Forwarded-Proto: https }"));
-    assert!(job.needs_format_5() && !one(&checked("retries: 1")).needs_format_5());
+    assert_ne!(job, one(&checked("retries: 1")));
     assert_eq!(one(&writer::redacted(&job).to_string()), job);
     let as_header = checked("headers: { HOST: 'a.example:8000', X-Forwarded-Proto: https }");
     assert_eq!(one(&as_header), job);

@@ -97,16 +97,16 @@ fn a_rule_without_its_effect_is_refused() {
 }
 
 #[test]
-fn rules_for_the_connections_to_replicas_need_format_5() {
+fn rules_for_the_connections_to_replicas_are_written_as_they_were_read() {
     for rule in ["buffer_requests: true", "keep_header_case: true", "reuse_connections: false"] {
         let job = one(&format!("{WEB}expose: {{ http: {{ host: a, {rule} }} }}\n"));
-        assert!(job.needs_format_5(), "{rule}");
+        assert!(job.expose.values().all(|exposed| !exposed.rules.is_empty()), "{rule}");
         assert_eq!(one(&crate::writer::redacted(&job).to_string()), job);
     }
 }
 
 #[test]
-fn rules_need_format_3_and_are_written_as_they_were_read() {
+fn rules_are_written_as_they_were_read() {
     for rules in [
         "strip_prefix: true, prefix_redirects: true, compress: true, access_log: true, acme: false, redirect_from: b",
         "upstream: https, insecure: true, server_name: b, proxy_protocol: v2",
@@ -120,7 +120,6 @@ fn rules_need_format_3_and_are_written_as_they_were_read() {
         "port: 1 }, db: { host: b, mode: tls",
     ] {
         let job = one(&format!("{WEB}expose: {{ http: {{ host: a, path: /b, {rules} }} }}\n"));
-        assert!(job.needs_format_3(), "{rules}");
         assert_eq!(one(&crate::writer::redacted(&job).to_string()), job);
     }
 }

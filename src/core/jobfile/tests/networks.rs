@@ -100,7 +100,6 @@ fn a_cluster_network_has_its_own_keys_and_one_task() {
     let spec = job(
         "networks: { n: { scope: cluster, allow: [blog/web, default/x] } }\nports: { a: 80, b: '81:81' }",
     );
-    assert!(spec.needs_format_3());
     assert!(spec.ports().map(|port| spec.is_cluster_port(port)).eq([true, false]));
     let again = one(&crate::writer::with_secrets(&spec).to_string());
     assert_eq!(again.tasks[0].options.networks, spec.tasks[0].options.networks);
@@ -122,10 +121,10 @@ fn a_cluster_network_has_its_own_keys_and_one_task() {
 }
 
 #[test]
-fn endpoint_mode_needs_a_cluster_network_and_format_4() {
+fn endpoint_mode_needs_a_cluster_network() {
     let member = "replicas: 2\nnetworks: { shop: { scope: cluster } }";
     let vip = job(&format!("{member}\nendpoint_mode: vip"));
-    assert!(vip.service_address_number(1) == Some(0) && vip.needs_format_4());
+    assert_eq!(vip.service_address_number(1), Some(0));
     assert_eq!(job(member).service_address_number(0), None);
     assert!(problem("endpoint_mode: vip").contains("add a network with scope: cluster"));
     assert!(problem(&format!("{member}\nendpoint_mode: vop")).contains("did you mean \"vip\""));

@@ -106,9 +106,9 @@ fn a_file_has_a_limited_number_of_different_regular_expressions() {
 }
 
 #[test]
-fn publish_not_ready_needs_format_3() {
+fn publish_not_ready_is_read() {
     for is_set in [false, true] {
         let job = one(&format!("job: db\nimage: a\nreplicas: 3\npublish_not_ready: {is_set}\n"));
-        assert_eq!((job.publish_not_ready, job.needs_format_3()), (is_set, is_set));
+        assert_eq!(job.publish_not_ready, is_set);
     }
 }

@@ -1,7 +1,7 @@
 //! Job files of earlier releases, and what `orch inspect` prints.
 
 use crate::model::job::JobSpec;
-use crate::{FileLoader, Format, read, read_with_warnings, writer};
+use crate::{FileLoader, Format, read, read_with_loader, writer};
 
 /// Every file exists, and is empty.
 struct EmptyFiles;
@@ -23,16 +23,15 @@ impl FileLoader for EmptyFiles {
 }
 
 #[track_caller]
-fn accepted(text: &str) -> Vec<String> {
+fn accepted(text: &str) {
     let found =
-        read_with_warnings(Some(Box::new(EmptyFiles)), text, Format::Yaml, &Default::default());
-    let (jobs, warnings) = found.unwrap_or_else(|problems| panic!("{text}\n{problems:?}"));
+        read_with_loader(Some(Box::new(EmptyFiles)), text, Format::Yaml, &Default::default());
+    let jobs = found.unwrap_or_else(|problems| panic!("{text}\n{problems:?}"));
     for stored in &jobs {
         let mut again = inspected(stored);
         writer::fill_hidden(&mut again, Some(stored)).unwrap();
         assert_eq!(again, *stored, "{text}");
     }
-    warnings.concat()
 }
 
 fn inspected(job: &JobSpec) -> JobSpec {
@@ -45,9 +44,11 @@ fn limits_below_the_default_reservations_are_unchanged_by_inspect() {
 }
 
 #[test]
-fn stop_grace_beside_steps_is_only_a_warning() {
-    let warnings = accepted("job: a\nsteps: { s: { run: x } }\nstop_grace: 1s\n");
-    assert!(warnings.iter().any(|text| text.contains("stop_grace")), "{warnings:?}");
+fn a_stored_key_without_effect_is_not_printed() {
+    let mut stored = read("{ job: a, steps: { s: { run: x } } }", Format::Yaml).unwrap().remove(0);
+    let plain = stored.clone();
+    std::sync::Arc::make_mut(stored.workflow.as_mut().unwrap()).steps[0].max_parallel = Some(2);
+    assert_eq!(inspected(&stored), plain);
 }
 
 #[test]
@@ -57,7 +58,7 @@ fn the_examples_of_each_release_are_accepted_and_unchanged_by_inspect() {
     for entry in std::fs::read_dir(directory).unwrap() {
         let all = std::fs::read_to_string(entry.unwrap().path()).unwrap();
         for file in all.split("# file: ").skip(1) {
-            assert_eq!(accepted(&format!("# {file}")), [""; 0], "{file}");
+            accepted(&format!("# {file}"));
             count += 1;
         }
     }
@@ -65,8 +66,9 @@ fn the_examples_of_each_release_are_accepted_and_unchanged_by_inspect() {
 }
 
 #[test]
-fn keys_without_effect_that_a_release_accepted_get_a_warning() {
+fn keys_without_effect_are_refused() {
     for (keys, key) in [
+        ("steps: { s: { run: x } }, stop_grace: 1s", "stop_grace"),
         ("steps: { s: { gate: sleep, for: 1s, timeout: 1h } }", "steps.s.timeout"),
         ("steps: { s: { run: x, max_parallel: 2 } }", "steps.s.max_parallel"),
         ("steps: { s: { gate: approve, environment: { A: b } } }", "steps.s.environment"),
@@ -77,11 +79,8 @@ fn keys_without_effect_that_a_release_accepted_get_a_warning() {
         ("command: x, trigger: { every: 1h }, shutdown_delay: 5s", "shutdown_delay"),
         ("command: x, trigger: { every: 1h }, publish_not_ready: true", "publish_not_ready"),
     ] {
-        let warnings = accepted(&format!("{{ job: a, {keys} }}"));
-        assert!(
-            matches!(&warnings[..], [one] if one.starts_with(&format!("{key} has no effect"))),
-            "{warnings:?}"
-        );
+        let problems = read(&format!("{{ job: a, {keys} }}"), Format::Yaml).unwrap_err();
+        assert!(problems.iter().any(|one| one.field == key), "{key}: {problems:?}");
     }
 }
 

@@ -140,7 +140,6 @@ fn bounds_are_inclusive_and_read_in_the_zone() {
         ),
     ] {
         assert_eq!(first(keys, "2027-01-01T00:00"), expected, "{keys}");
-        assert!(read(keys).unwrap().needs_format_3());
     }
 }
 
@@ -228,7 +227,6 @@ fn a_schedule_without_bounds_is_stored_as_in_format_2() {
     let stored = r#"{"times":{"every":{"period":7200000,"from":5}},"splay":0,"missed":"one"}"#;
     let schedule: Schedule = serde_json::from_str(stored).unwrap();
     assert_eq!(serde_json::to_string(&schedule).unwrap(), stored);
-    assert!(!schedule.needs_format_3());
 }
 
 /// A field of a pattern, and its values as bits.

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn scheduling_keys_need_format_3_and_are_written_as_read() {
+fn scheduling_keys_are_written_as_read() {
     for keys in [
         "resources: { gpu: 0.25 }",
         "resources: { gpu: 2, gpu_model: [A100, RTX 4090] }",
@@ -13,11 +13,9 @@ fn scheduling_keys_need_format_3_and_are_written_as_read() {
         "completions: 4, gang: true",
     ] {
         let job = one(&format!("{{ job: a, image: a, {keys} }}"));
-        assert!(job.needs_format_3(), "{keys}");
         let written = crate::writer::with_secrets(&job).to_string();
         assert_eq!(read(&written, Format::Json).unwrap(), [job]);
     }
-    assert!(!one("{ job: a, image: a, gang: false, resources: { gpu: 1 } }").needs_format_3());
 }
 
 #[test]

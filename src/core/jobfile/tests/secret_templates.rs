@@ -12,7 +12,7 @@ fn with_template(text: &str) -> String {
 }
 
 #[test]
-fn they_are_secrets_of_the_job_and_need_format_5() {
+fn they_are_secrets_of_the_job() {
     let job = one(&with_template(URL));
     assert_eq!(Vec::from_iter(job.secrets().map(ToString::to_string)), ["db-pw.1", "b"]);
     let name = "b".parse().unwrap();
@@ -20,10 +20,9 @@ fn they_are_secrets_of_the_job_and_need_format_5() {
     let kept = one(&with_template(URL).replace("{ template", "{ on_change: none, template"));
     assert_eq!(kept.on_change_of(&name), Some(&OnChange::None));
     assert_eq!(one(&writer::with_secrets(&job).to_string()), job);
-    assert!(job.needs_format_5() && !one(&with_template("${{ var.a }}")).needs_format_5());
     let step = "{ command: x, environment: { A: { template: 'a${{ secret.b }}' } } }";
     let workflow = one(&format!("job: a\nsteps:\n  one: {step}\n"));
-    assert!(workflow.needs_format_5() && workflow.secrets().any(|own| *own == name));
+    assert!(workflow.secrets().any(|own| *own == name));
 }
 
 #[test]

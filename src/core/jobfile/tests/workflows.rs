@@ -67,7 +67,7 @@ fn keys_without_effect_are_refused() {
 }
 
 #[test]
-fn keys_of_format_3_are_written_as_they_are_read() {
+fn keys_of_steps_and_triggers_are_written_as_they_are_read() {
     for keys in [
         "steps: { it: { command: x, allow_failure: true } }",
         "steps: { it: { job: b, retry: 1 } }",
@@ -79,7 +79,6 @@ fn keys_of_format_3_are_written_as_they_are_read() {
         "command: x, trigger: { every: 1h, pause_after: 5 }",
     ] {
         let jobs = read(&format!("{{ job: a, {keys} }}"), Format::Yaml).expect(keys);
-        assert!(jobs[0].needs_format_3(), "{keys}");
         let written = crate::writer::with_secrets(&jobs[0]).to_string();
         assert_eq!(read(&written, Format::Json), Ok(jobs));
     }

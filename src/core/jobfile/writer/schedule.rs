@@ -14,7 +14,6 @@ pub(crate) fn add(map: &mut Map<String, Value>, schedule: &Schedule) {
     let zone = &schedule.zone;
     if let Some(from) = schedule.start() {
         let text = match schedule.times {
-            // As earlier releases wrote it.
             Recurrence::Every { .. } if zone.is_utc() => json!(from.to_rfc3339()),
             _ => json!(ScheduleBound::From.write(from, zone)),
         };

@@ -116,7 +116,10 @@ fn step(step: &Step, spec: &JobSpec, workflow: &Workflow) -> Value {
         (name.clone(), values)
     });
     put_unless_empty(&mut map, "matrix", Value::Object(matrix.collect()));
-    put_unless_empty(&mut map, "max_parallel", json!(step.max_parallel));
+    // A stored step can have it without a matrix, which a job file can't.
+    if !step.matrix.is_empty() {
+        put_unless_empty(&mut map, "max_parallel", json!(step.max_parallel));
+    }
     put_unless_empty(&mut map, "allow_failure", json!(step.allow_failure));
     crate::workflow::spending::write(&mut map, workflow.budgets.as_deref(), Some(&step.name));
     put_unless_empty(&mut map, "retry", retry(&step.retry));

@@ -71,27 +71,39 @@ fn only_a_wrong_value_of_a_known_key_is_an_error() {
 }
 
 #[test]
-fn a_mount_sets_its_writers_and_the_rest_is_noted() {
-    use crate::model::writers::WriterPolicy::{Exclusive, Many, One};
+fn a_mount_sets_its_writers_and_the_rest_is_refused() {
+    use crate::model::writers::WriterPolicy::{Exclusive, Many};
     let volumes = "volumes: { a: {}, b: { x-orch: { writers: many } }, nfs: { driver: other } }";
-    for (source, keys, policy, note) in [
-        ("a", "{ writers: many }", Many, ""),
-        ("b", "{ writers: exclusive }", Exclusive, ""),
-        ("b", "{ writers: bogus }", Many, "use one, many or exclusive"),
-        ("a", "{ bogus: 1 }", One, "x-orch.bogus of a mount has no effect"),
-        ("a", "{ disposable: true }", One, "set it for the volume"),
-        ("a", "5", One, "use a map"),
-        ("nfs", "{ writers: many }", One, "without a driver only"),
-        ("/mnt", "{ writers: many }", One, "without a driver only"),
-    ] {
+    let file = |source: &str, keys: &str| {
         let kind = if source.starts_with('/') { "bind" } else { "volume" };
         let mount = format!("{{ type: {kind}, source: {source}, target: /d, x-orch: {keys} }}");
-        let found = good(&(with_keys(&format!("volumes: [{mount}]")) + volumes));
-        let how = job(&found, "a").tasks[0].options.mounts.get("/d");
-        assert_eq!(how.map_or(One, |how| how.writers()), policy, "{mount}");
-        let noted = found.notes.iter().find(|one| one.contains("of a mount has no effect"));
-        assert_eq!(noted.is_none(), note.is_empty(), "{mount}");
-        assert!(noted.is_none_or(|one| one.contains(note)), "{noted:?}");
+        with_keys(&format!("volumes: [{mount}]")) + volumes
+    };
+    for (source, keys, policy) in
+        [("a", "{ writers: many }", Many), ("b", "{ writers: exclusive }", Exclusive)]
+    {
+        let found = good(&file(source, keys));
+        assert_eq!(job(&found, "a").tasks[0].options.mounts["/d"].writers(), policy);
+    }
+    for (source, keys, remedy) in [
+        ("b", "{ writers: exclusiv }", "use one, many or exclusive"),
+        ("a", "{ writer: exclusive }", "the only valid key is writers"),
+        ("a", "{ disposable: true }", "set it for the volume"),
+        ("a", "5", "use a map"),
+        ("nfs", "{ writers: many }", "without a driver only"),
+        ("/mnt", "{ writers: many }", "without a driver only"),
+    ] {
+        let found = problems(&file(source, keys));
+        assert!(found[0].contains("x-orch") && found[0].contains(remedy), "{found:?}");
+    }
+}
+
+#[test]
+fn a_wrong_extension_of_a_volume_is_refused() {
+    for keys in ["5", "{ writer: exclusive }"] {
+        let volumes = format!("volumes: {{ v: {{ x-orch: {keys} }} }}");
+        let found = problems(&(with_keys("volumes: ['v:/d']") + &volumes));
+        assert!(found[0].contains("volumes.v.x-orch"), "{found:?}");
     }
 }
 

@@ -84,16 +84,22 @@ fn one_alias_for_two_services_gets_a_note() {
 }
 
 #[test]
-fn links_that_compose_refuses_give_no_order() {
-    let found = good(
-        "services:\n  a: { image: x, links: [b, a, gone, off, idle] }\n  b: { image: x, links: [c] }\n  \
-         c: { image: x, depends_on: [a] }\n  off: { image: x, profiles: [p] }\n  idle: { image: x, scale: 0 }\n",
-    );
-    assert_eq!([needs(&found, "a"), needs(&found, "b")], [vec!["b"], vec![]]);
-    for target in ["a", "gone", "off", "idle", "c"] {
-        let note = format!("link to {target} gives no order");
-        assert!(found.notes.iter().any(|one| one.contains(&note)), "{:?}", found.notes);
+fn links_that_compose_refuses_are_refused() {
+    let file = |target: &str| {
+        format!(
+            "services:\n  a: {{ image: x, links: [{target}] }}\n  b: {{ image: x, depends_on: [a] }}\n  \
+             off: {{ image: x, profiles: [p] }}\n  idle: {{ image: x, scale: 0 }}\n"
+        )
+    };
+    for (target, why) in
+        [("a", "cycle"), ("b", "cycle"), ("gone", "not an active"), ("off", "not an active")]
+    {
+        let found = problems(&file(target));
+        assert!(found[0].contains("services.a.links") && found[0].contains(why), "{found:?}");
     }
+    let found = good(&file("idle"));
+    assert!(needs(&found, "a").is_empty());
+    assert!(found.notes.iter().any(|one| one.contains("link to idle gives no order")));
 }
 
 #[test]

@@ -106,10 +106,12 @@ fn each_replica_has_a_service_address_unless_endpoint_mode_is_set() {
         let text = with_keys(&format!("deploy: {deploy}"));
         let job = good(&format!("{SPREAD}{text}")).jobs.remove(0);
         assert_eq!(
-            (job.service_address_number(1), job.needs_format_4()),
+            (job.service_address_number(1), job.endpoint_mode.is_some()),
             (number, is_stored),
             "{deploy}"
         );
         assert_eq!(good(&text).jobs[0].endpoint_mode, None);
     }
+    let found = problems(&with_keys("deploy: { endpoint_mode: dns }"));
+    assert!(found[0].contains("use vip or dnsrr"), "{found:?}");
 }
