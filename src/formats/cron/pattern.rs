@@ -71,7 +71,7 @@ pub(super) fn pattern(fields: [&str; 5], seed: &str) -> Result<SchedulePattern, 
         }
     }
     // Cron takes a day if either field has it, but only if neither begins with a star: then both
-    // must. A plus says so to readers, and to servers of release 0.2.0.
+    // must. A plus says so to readers.
     let [_, _, day, _, weekday] = fields;
     let begins = day.starts_with('*') || weekday.starts_with('*');
     if begins

@@ -72,20 +72,6 @@ pub struct CronJob {
     pub spec: JobSpec,
 }
 
-impl CronJob {
-    /// Leaves out the keys that the servers of release 0.4.0 refuse.
-    pub fn translate_for_format_4(&mut self) {
-        crate::marathon::translate_for_format_4(&mut self.file, &mut self.spec);
-        let lines = self.file.split_inclusive('\n');
-        let file: String = lines.filter(|line| !line.starts_with("retry_delay:")).collect();
-        let specs = jobfile::read_in(&file, Format::Yaml, &self.spec.project);
-        if let Some(spec) = specs.ok().and_then(|mut specs| specs.pop()) {
-            self.file = file;
-            self.spec = spec;
-        }
-    }
-}
-
 /// The result of a translation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Translation {

@@ -15,7 +15,7 @@ use crate::model::job::{JobSpec, TaskSpec};
 pub enum Entrance {
     #[default]
     Import,
-    /// Parameters whose translation could get a request refused are left out, with a finding.
+    /// Log drivers, limits of memory and other networks are left out, with a finding.
     Api,
 }
 
@@ -25,24 +25,20 @@ impl Entrance {
     pub fn of_request(current: Option<&JobSpec>) -> Self {
         let has_imported = |task: &TaskSpec| {
             let own = &task.options;
-            own.host_pid
-                || own.ipc.is_some()
-                || own.runtime.is_some()
-                || !own.security_opt.is_empty()
-                || own.logging.iter().any(|log| !is_among(LOCAL_LOG_DRIVERS, &log.driver))
+            own.logging.iter().any(|log| !is_among(LOCAL_LOG_DRIVERS, &log.driver))
                 || own.networks.values().any(|network| network.external.is_some())
-                || own.mounts.values().any(|mount| mount.driver.is_some())
         };
         let is_imported = current.is_some_and(|job| job.all_tasks().any(has_imported));
         if is_imported { Self::Import } else { Self::Api }
     }
 }
 
-/// Keys of a task that come from parameters which the APIs have accepted with any value.
+/// Keys of a task that give it its data or its isolation.
+pub(super) const UNSAFE_KEYS: &str = "volumes pid ipc runtime security_opt cap_drop read_only user";
+/// Keys of a task from parameters for which the APIs only warn of an invalid value.
 pub(super) const UNCHECKED_KEYS: &str = "hostname logging limits stop_grace_period";
 /// Parameters without which Chronos' API refuses a job.
-const REQUIRED: &str = "volume-driver volumes-from pid ipc userns uts runtime security-opt gpus \
-                        cgroup-parent network";
+const REQUIRED: &str = "userns uts gpus";
 const UNSUPPORTED: &str = "orch does not support this option of docker run";
 const ONLY_IMPORTED: &str = "the API does not apply this option, which can need a permission";
 const IMPORT_REMEDY: &str = "import the definition with orch migrate, or set it in a job file";
@@ -68,13 +64,15 @@ pub(super) fn read(
     for (path, (key, value)) in paths.into_iter().zip(&pairs) {
         let shown = truncate(&format!("--{key}={value}"));
         let mut leave_out = |why: &str, remedy: &str| {
-            if is_among(REQUIRED, flag_name(key)) {
+            if is_unsafe_without(flag_name(key), value) {
+                notes.unsafe_without(&path, &shown, why, remedy);
+            } else if is_among(REQUIRED, flag_name(key)) {
                 notes.essential(&path, &shown, why, remedy);
             } else {
                 notes.essential_in_import(&path, &shown, why, remedy);
             }
         };
-        if entrance == Entrance::Api && parameters.is_only_imported(key, value) {
+        if entrance == Entrance::Api && parameters.is_only_imported(key) {
             leave_out(ONLY_IMPORTED, IMPORT_REMEDY);
             continue;
         }
@@ -98,6 +96,12 @@ pub(super) fn read(
     }
     parameters.finish(task);
     network
+}
+
+/// Whether a task that lacks this parameter lacks its data or its isolation.
+fn is_unsafe_without(name: &str, value: &str) -> bool {
+    is_among("mount volumes-from network cgroup-parent", name)
+        || (is_among("userns cgroupns", name) && value != "host")
 }
 
 /// The path of a parameter, with its key and value.
@@ -128,9 +132,14 @@ impl NetworkParameter {
         let is_mode = is_among("host bridge none", &name);
         if task.contains_key("networks") || (is_mode && task.contains_key("ports")) {
             let why = "it contradicts the network for which the app's ports are defined";
-            notes.essential(&path, shown, why, "set the network in the field networks instead");
+            notes.unsafe_without(
+                &path,
+                shown,
+                why,
+                "set the network in the field networks instead",
+            );
         } else if entrance == Entrance::Api {
-            notes.essential(&path, shown, ONLY_IMPORTED, IMPORT_REMEDY);
+            notes.unsafe_without(&path, shown, ONLY_IMPORTED, IMPORT_REMEDY);
         } else if is_mode {
             task.insert("network_mode".into(), json!(name));
         } else {

@@ -80,12 +80,14 @@ pub(super) fn report_linux_info(fields: &mut JsonFields, notes: &mut FindingColl
         }
     }
     if !info.as_object().is_some_and(|parts| parts.values().all(is_blank)) {
-        notes.essential_in_import(
-            &fields.at("linuxInfo"),
-            format_value(&info),
-            "the container gets the engine's seccomp profile and its own shared memory",
-            "set security_opt, ipc or shm_size in the job file",
-        );
+        let field = fields.at("linuxInfo");
+        let why = "the container gets the engine's seccomp profile and its own shared memory";
+        let remedy = "set security_opt, ipc or shm_size in the job file";
+        if is_blank(&info["seccomp"]["profileName"]) {
+            notes.essential_in_import(&field, format_value(&info), why, remedy);
+        } else {
+            notes.unsafe_without(&field, format_value(&info), why, remedy);
+        }
     }
 }
 

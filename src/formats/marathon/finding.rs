@@ -48,8 +48,10 @@ pub enum FindingCause {
     ClusterNetwork,
     /// A constraint is honoured, but agents need its attribute.
     AgentAttribute,
-    /// It stops an import, but the APIs only warn, since a release has accepted it there.
+    /// It stops an import, but the APIs only warn: the task keeps its data and its isolation.
     AcceptedByApi,
+    /// The task would run without its data or its isolation, so the APIs refuse it too.
+    Unsafe,
 }
 
 /// A field that was not converted unchanged.
@@ -70,6 +72,17 @@ pub struct Finding {
     pub weight: Weight,
     #[serde(skip)]
     pub cause: Option<FindingCause>,
+}
+
+/// Turns the unsafe findings that the `stored` definition has too into warnings: its job runs that
+/// way already, and has to stay editable.
+pub fn accept_stored(findings: &mut [Finding], stored: &[Finding]) {
+    for finding in findings.iter_mut().filter(|one| one.cause == Some(FindingCause::Unsafe)) {
+        // The field is not compared, since it has the position in a list.
+        if stored.iter().any(|known| known.said == finding.said && known.why == finding.why) {
+            finding.cause = Some(FindingCause::AcceptedByApi);
+        }
+    }
 }
 
 /// Maximum characters of a truncated value.
@@ -124,7 +137,7 @@ impl FindingCollector {
         });
     }
 
-    /// Adds an essential finding about a field that the APIs of a release have accepted.
+    /// Adds an essential finding about a field that the APIs accept with a warning.
     pub fn essential_in_import(
         &mut self,
         field: &str,
@@ -134,6 +147,18 @@ impl FindingCollector {
     ) {
         self.add(Weight::Essential, field, said, why, remedy);
         self.caused_by(FindingCause::AcceptedByApi);
+    }
+
+    /// Adds an essential finding about a field that gives the task its data or its isolation.
+    pub(super) fn unsafe_without(
+        &mut self,
+        field: &str,
+        said: impl Into<String>,
+        why: &str,
+        fix: &str,
+    ) {
+        self.essential(field, said, why, fix);
+        self.caused_by(FindingCause::Unsafe);
     }
 
     /// Sets the cause of the last finding.

@@ -114,15 +114,14 @@ impl DockerParameters {
         Self { log_driver: log_driver.map(|(_, name)| name.clone()), has_gpus, ..Self::default() }
     }
 
-    /// Whether the APIs for apps and jobs leave a parameter out. They have accepted it from any
-    /// caller, and its translation may need a permission or another node.
-    pub(super) fn is_only_imported(&self, key: &str, value: &str) -> bool {
+    /// Whether the APIs for apps and jobs leave a parameter out with a warning. The task works
+    /// without it, and its translation may need a permission or another node.
+    pub(super) fn is_only_imported(&self, key: &str) -> bool {
         match flag_name(key) {
             "log-driver" | "log-opt" => {
                 self.log_driver.as_ref().is_some_and(|name| !is_among(LOCAL_LOG_DRIVERS, name))
             }
-            "volume-driver" => value != "local",
-            name => is_among("pid ipc security-opt runtime memory", name),
+            name => name == "memory",
         }
     }
 

@@ -397,7 +397,7 @@ fn mounts(
         if process && (read_only || inside.starts_with('/')) {
             let why = "a process can have volumes only in its sandbox, and can write to them";
             let remedy = "use a relative mountPath without readOnly, or set an image";
-            notes.essential(&path, format!("{name} as {target}"), why, remedy);
+            notes.unsafe_without(&path, format!("{name} as {target}"), why, remedy);
             continue;
         }
         let mut entry = match common.volumes.get(&name) {
@@ -416,7 +416,7 @@ fn mounts(
             Some(PodVolume::Gone | PodVolume::Secret(_)) => continue,
             None => {
                 let why = "the pod has no volume of that name";
-                notes.essential(&path, name, why, "add it under volumes");
+                notes.unsafe_without(&path, name, why, "add it under volumes");
                 continue;
             }
         };

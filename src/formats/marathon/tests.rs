@@ -150,10 +150,6 @@ fn what_would_lose_data_is_essential() {
     assert_eq!(task.cap_add, ["SYS_ADMIN"]);
     assert!(job.spec.volume_uses(false)[0].is_per_replica);
     assert_eq!(job.spec.placement.max_per_node, None);
-    let mut older = job.spec.clone();
-    older.translate_volumes_for_format_3();
-    assert!(older.runs_the_same_as(&job.spec) && !older.needs_format_4());
-    assert_eq!(older.placement.max_per_node, Some(1));
     let roots = translation.findings.iter().find(|f| f.field == "container.volumes").unwrap();
     assert!(roots.id == "*" && roots.remedy.contains("--volume-root /etc/x"), "{roots:?}");
 }

@@ -5,7 +5,7 @@ use std::fmt::Display;
 
 use serde_json::{Map, Value, json};
 
-use super::app_parameters::{Entrance, UNCHECKED_KEYS};
+use super::app_parameters::{Entrance, UNCHECKED_KEYS, UNSAFE_KEYS};
 use super::cluster_networks::ClusterNetworks;
 use super::finding::{Finding, FindingCollector, Weight};
 use super::group::{Definition, DefinitionKind, Definitions};
@@ -329,6 +329,8 @@ fn remove_invalid(
             let own = field.split('.').nth(if field.starts_with("tasks.") { 2 } else { 0 });
             if own.is_some_and(|key| is_among(UNCHECKED_KEYS, key)) {
                 notes.essential_in_import(field, "", &problem.message, remedy);
+            } else if own.is_some_and(|key| is_among(UNSAFE_KEYS, key)) {
+                notes.unsafe_without(field, "", &problem.message, remedy);
             } else {
                 notes.essential(field, "", &problem.message, remedy);
             }

@@ -62,7 +62,7 @@ pub(super) fn of_app(
         ] {
             if let Some(value) = fields.take(key).filter(|value| !is_blank(value)) {
                 let shown = format!("{inside}: {}", format_value(&value));
-                notes.essential(&fields.at(key), shown, why, remedy);
+                notes.unsafe_without(&fields.at(key), shown, why, remedy);
             }
         }
         let target =
@@ -147,12 +147,12 @@ fn bind(
         }
         let why = "a process uses the host's files directly, without a mount";
         let remedy = format!("let it use {host}, or set an image");
-        return notes.essential(path, format!("{host} as {target}"), why, &remedy);
+        return notes.unsafe_without(path, format!("{host} as {target}"), why, &remedy);
     }
     if !host.starts_with('/') {
         let why = "a part of the sandbox can't be mounted at another path";
         let remedy = "use an absolute path on the node, or a named volume, under volumes";
-        return notes.essential(path, host, why, remedy);
+        return notes.unsafe_without(path, host, why, remedy);
     }
     volumes.roots.push(host.clone());
     let mut entry = json!({ "type": "bind", "source": host, "target": target });

@@ -272,9 +272,6 @@ fn a_fault_of_a_task_names_its_field() {
         let error = spec_on(&node(), more).unwrap_err();
         assert!(error.starts_with(expected), "{expected}: {error}");
     }
-    let mut old = node();
-    old.version = "0.2.0".into();
-    assert!(spec_on(&old, json!({})).unwrap_err().contains("a newer agent"));
 }
 
 #[test]

@@ -21,7 +21,6 @@ use crate::marathon::api::id::job_names;
 use crate::marathon::{Finding, FindingCause, Weight};
 use crate::model::job::JobSpec;
 use crate::model::name::{JobId, ProjectName};
-use crate::state::format::Rule;
 use crate::state::runs::{RunChange, RunSelection, RunVerb};
 use crate::state::{Command, Reply, State};
 
@@ -252,7 +251,7 @@ async fn propose(call: &ChronosCall, command: Command) -> Result<Response, Probl
 fn start_change(all: &ChronosCatalog<'_>, id: &JobId, definition: &ChronosDefinition) -> RunChange {
     let job = id.clone();
     let by = all.caller.name().to_owned();
-    if !definition.flag("concurrent") && all.state.has(Rule::ChronosRuns) {
+    if !definition.flag("concurrent") {
         return RunChange::StartAlone { job, by };
     }
     let trigger = [("kind".to_owned(), "hand".into())].into();

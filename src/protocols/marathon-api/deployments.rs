@@ -107,8 +107,7 @@ pub(super) async fn cancel(call: MarathonCall, id: String) -> MarathonResult {
         }
         (None, _) => {
             let deployment = DeploymentId(plan.number);
-            let views = call.context().consensus.views();
-            let reason = views.borrow().state.stored_reason(Reason::MarathonCancelled);
+            let reason = Reason::MarathonCancelled;
             let abort = Command::FailDeployment { deployment, reason, revert: !force };
             call.context().propose(&call.caller, None, abort).await?;
         }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use orch_marathon::api::{
     AppDocument, InvalidDefinition, TranslatedJob, TranslationContext, backfill, id, merge,
-    service_ports,
+    service_ports, unapplied_parameters,
 };
 use serde_json::Value;
 
@@ -30,11 +30,19 @@ use crate::model::quota::Measure;
 use crate::model::reason::legacy::{self, NOT_EXPOSED};
 use crate::model::time::{Millis, Timestamp};
 use crate::state::JobChange;
-use crate::state::format::Rule;
 use crate::state::marathon::{JobWrite, MarathonDeploy, TargetVersion, VersionDeclaration};
 use crate::view::time::Time;
 
 const SAME_ID: &str = "Groups and Applications may not have the same identifier.";
+
+/// Where a definition comes from, which decides how strictly it is checked.
+#[derive(Debug, Clone, Copy)]
+enum DefinitionOrigin<'d> {
+    Stored,
+    New,
+    /// A request, which changes this stored definition.
+    Replacing(&'d AppDocument),
+}
 
 /// A requested change of an app or pod.
 #[derive(Debug)]
@@ -532,7 +540,7 @@ impl<'d, 'c> WriteBuilder<'d, 'c> {
         form: &AppDocument,
         job: &JobId,
         version: Timestamp,
-        check: bool,
+        origin: DefinitionOrigin<'_>,
     ) -> Result<TranslatedJob, MarathonError> {
         let mut needs = BTreeSet::new();
         for group in id::ancestors(form.id()) {
@@ -547,14 +555,14 @@ impl<'d, 'c> WriteBuilder<'d, 'c> {
                     .map(|one| id::absolute(one, group)),
             );
         }
-        // The setting applies to new definitions, which are the checked ones. A member stays one,
-        // so that a server without the setting can't disconnect it.
+        // The setting applies to new definitions. A member stays one, so that a server without
+        // the setting can't disconnect it.
         let state = self.draft.catalog.state;
         let is_member =
             state.job(job).is_some_and(|job| !job.purged && job.spec().cluster_task().is_some());
-        let is_enabled =
-            self.draft.call.listener.config.cluster_networks && state.has(Rule::ClusterNetworks);
-        let cluster_networks = is_member || (check && is_enabled);
+        let is_enabled = self.draft.call.listener.config.cluster_networks;
+        let cluster_networks =
+            is_member || (is_enabled && !matches!(origin, DefinitionOrigin::Stored));
         let current = state.job(job).filter(|job| !job.purged).map(|job| &**job.spec());
         let around = TranslationContext {
             job,
@@ -564,22 +572,14 @@ impl<'d, 'c> WriteBuilder<'d, 'c> {
             cluster_networks,
             current,
         };
-        let translated = if check { form.accept(around) } else { form.translate(around) };
+        let translated = match origin {
+            DefinitionOrigin::Stored => form.translate(around),
+            DefinitionOrigin::New => form.accept(around),
+            DefinitionOrigin::Replacing(stored) => form.accept_change(stored, around),
+        };
         let mut translated = translated.map_err(|invalid| self.invalid(form.id(), invalid))?;
         if let Some(max) = state.within_bounds(&job.project, |own| own.max.get(Measure::Memory)) {
             form.limit_shared_memory(&mut translated.spec, max);
-        }
-        if !state.has(Rule::JobKeysOfFormat4) {
-            translated.spec.tasks.iter_mut().for_each(|task| task.translate_for_format_3());
-        }
-        if !state.has(Rule::RouteSharing) {
-            for (port, exposed) in
-                translated.spec.expose.iter().filter(|(_, exposed)| !exposed.rules.is_empty())
-            {
-                translated.unmet.push(format!("labels (essential): port {port} is served without {}; upgrade all servers, then \
-                     change this app again", exposed.rules.keys().join(", ")));
-            }
-            translated.spec.translate_for_format_2();
         }
         Ok(translated)
     }
@@ -621,7 +621,7 @@ impl<'d, 'c> WriteBuilder<'d, 'c> {
         let Some((entry, before)) = known else {
             self.choose_ports(&mut form)?;
             let TranslatedJob { mut spec, mut unmet } =
-                self.translate(&form, job, version, true)?;
+                self.translate(&form, job, version, DefinitionOrigin::New)?;
             self.draft.catalog.state.translate_disk(&mut spec);
             self.resolve_route_conflicts(&mut spec, &mut unmet);
             let kind = form.kind();
@@ -674,7 +674,12 @@ impl<'d, 'c> WriteBuilder<'d, 'c> {
             Some(replicas) => {
                 let at = declaration.configured_at;
                 let [old, new] = [had, replicas].map(|count| {
-                    self.translate(&old.clone().with_instances(count), job, at, false)
+                    self.translate(
+                        &old.clone().with_instances(count),
+                        job,
+                        at,
+                        DefinitionOrigin::Stored,
+                    )
                 });
                 merge(&before.spec, &old?.spec, &new?.spec, &form)
                     .map_err(|why| self.invalid(id, why))?
@@ -683,11 +688,16 @@ impl<'d, 'c> WriteBuilder<'d, 'c> {
                 if entry.is_app() {
                     self.choose_ports(&mut form)?;
                 }
-                let new = self.translate(&form, job, version, true)?;
+                let new = self.translate(&form, job, version, DefinitionOrigin::Replacing(&old))?;
                 // The policies of a job that is no app don't follow its number of replicas.
                 let count = if entry.is_app() { had } else { instances.unwrap_or(had) };
                 let old = old.with_instances(count);
-                let old = self.translate(&old, job, before.declaration.configured_at, false)?;
+                let old = self.translate(
+                    &old,
+                    job,
+                    before.declaration.configured_at,
+                    DefinitionOrigin::Stored,
+                )?;
                 let is_new = |one: &String| {
                     entry.is_app()
                         || !old.unmet.contains(one)
@@ -699,7 +709,10 @@ impl<'d, 'c> WriteBuilder<'d, 'c> {
                 } else {
                     (*before.spec).clone()
                 };
-                merge(&base, &old.spec, &new.spec, &form).map_err(|why| self.invalid(id, why))?
+                let merged = merge(&base, &old.spec, &new.spec, &form)
+                    .map_err(|why| self.invalid(id, why))?;
+                declaration.unmet.extend(unapplied_parameters(&merged, &new.spec));
+                merged
             }
         };
         let mut spec = spec;
@@ -751,7 +764,7 @@ impl<'d, 'c> WriteBuilder<'d, 'c> {
                 return true;
             };
             // A host name stays with its project.
-            if !catalog.state.has(Rule::RouteSharing) || other.project != job.project {
+            if  other.project != job.project {
                 unmet.push(format!(
                     "{NOT_EXPOSED} {port}, since job {other} had {place}; change this app again when \
                      that is free"

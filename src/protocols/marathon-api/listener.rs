@@ -25,7 +25,6 @@ use crate::model::marathon::{AnonymousRequest, Config};
 use crate::model::time::Millis;
 use crate::net::Listener;
 use crate::state::Command;
-use crate::state::format::Rule;
 use crate::state::marathon::MarathonChange;
 
 const LEADER: HeaderName = HeaderName::from_static("x-marathon-leader");
@@ -88,9 +87,7 @@ async fn announce(shared: &MarathonListener) -> ControllerResult {
     let address = &shared.address;
     let server = context.consensus.me().name;
     loop {
-        if let Ok(view) = context.newest().await
-            && view.state.has(Rule::MarathonApi)
-        {
+        if let Ok(view) = context.newest().await {
             let serve = MarathonChange::Serve { server: server.clone(), address: address.clone() };
             let is_known = view.state.marathon().address(&server) == Some(address);
             if is_known || context.propose_internal(Command::from(serve)).await.is_ok() {

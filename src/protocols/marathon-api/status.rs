@@ -20,7 +20,6 @@ use crate::model::access::{self, Permission, Verb};
 use crate::model::marathon::{Declaration, DefinitionKind};
 use crate::model::name::{JobId, JobName, ProjectName};
 use crate::model::time::Millis;
-use crate::state::format::Rule;
 use crate::state::marathon::{MarathonChange, VersionDeclaration};
 use crate::view::marathon::{AnonymousCaller, DeclareRequest, MarathonStatus};
 use crate::view::query::{ConsistencyChoice, ProjectWrite};
@@ -95,7 +94,7 @@ pub(crate) async fn declare_job(
         let mut catalog = AppCatalog::in_scope(state, &reader, IdScope(None), now);
         let listed = catalog.id_of(&job).and_then(|id| catalog.any(id));
         // Also without `own_ids`, which the project can get after its migration.
-        if state.has(Rule::OwnIds) && !listed.is_some_and(|one| one.is_app()) {
+        if !listed.is_some_and(|one| one.is_app()) {
             catalog = AppCatalog::in_scope(state, &reader, IdScope(Some(job.project.clone())), now);
         }
         declare(&catalog, job, ask)

@@ -9,7 +9,7 @@ use crate::definition::{
 };
 use crate::jobfile::writer::redacted;
 use crate::jobfile::{self, Format};
-use crate::marathon::{Entrance, Finding, FindingCollector, Weight};
+use crate::marathon::{Entrance, Finding, FindingCollector, Weight, accept_stored};
 use crate::model::job::JobSpec;
 use crate::model::name::JobId;
 use crate::translate::{Options, finish};
@@ -43,7 +43,9 @@ impl ChronosDefinition {
         }
         let spec = translate(&sent, &mut notes).and_then(|new| {
             let Some(stored) = stored else { return Some(new) };
-            let old = known.as_ref().and_then(|old| translate(old, &mut Default::default()));
+            let mut old_notes = FindingCollector::truncating(self.name());
+            let old = known.as_ref().and_then(|old| translate(old, &mut old_notes));
+            accept_stored(&mut notes.findings, &old_notes.findings);
             let Some(old) = old else {
                 let why =
                     "the stored definition is not valid any more, so the whole job is replaced";

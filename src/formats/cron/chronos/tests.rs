@@ -135,6 +135,8 @@ const FIELDS: &[(&str, FieldOutcome)] = &[
     ("container: { networkInfos: [{ name: a, protocol: IPv4, labels: [], portMappings: [] }] }",
      Warned("container.networkInfos")),
     ("container: { parameters: [{ key: workdir, value: /w }] }", Translated("working_dir", "/w")),
+    ("container: { parameters: [{ key: runtime, value: runsc }] }", Translated("runtime", "runsc")),
+    ("container: { parameters: [{ key: mount, value: a }] }", Refused("container.parameters[0]")),
     ("container: { parameters: [{ key: env-file, value: /e }] }", Warned("container.parameters[0]")),
     ("container: { volumes: [{ hostPath: /a, containerPath: /b, mode: ro }] }",
      Translated("volumes", r#""/a","target":"/b","read_only":true"#)),
@@ -181,7 +183,9 @@ fn each_field_is_translated_without_effect_or_refused_at_both_entrances() {
             (Warned(field), [one]) => {
                 one.field == *field && one.cause == Some(FindingCause::AcceptedByApi)
             }
-            (Refused(field), [one]) => one.field == *field && one.cause.is_none(),
+            (Refused(field), [one]) => {
+                one.field == *field && one.cause != Some(FindingCause::AcceptedByApi)
+            }
             _ => false,
         };
         if !holds(&found.findings) || !holds(&warnings) {
@@ -197,7 +201,7 @@ fn each_field_is_translated_without_effect_or_refused_at_both_entrances() {
 
 #[test]
 fn an_ordinary_job_gets_no_loss_and_no_new_limit() {
-    let mut found = import(&[job("")]);
+    let found = import(&[job("")]);
     assert!(found.findings.iter().all(|one| one.weight == Weight::Adapted), "{found:?}");
     let workflow = found.jobs[0].spec.workflow.as_ref().unwrap();
     let task = &workflow.tasks().next().unwrap().tasks[0];
@@ -209,10 +213,22 @@ fn an_ordinary_job_gets_no_loss_and_no_new_limit() {
     );
     assert!(found.jobs[0].file.contains("missed: one"));
 
-    let older = &mut found.jobs[0];
-    older.translate_for_format_4();
-    assert!(!older.file.contains("retry_delay") && !older.file.contains("unlimited"));
-    assert_eq!(put(&job("disk: 300"), Some(&older.spec)).0, spec("disk: 300"));
+    // A stored job that lacks these keys gets them with its next change.
+    let mut older = redacted(&found.jobs[0].spec);
+    for (section, key) in [("", "retry_delay"), ("/resources", "disk"), ("/limits", "disk")] {
+        older.pointer_mut(section).unwrap().as_object_mut().unwrap().shift_remove(key).unwrap();
+    }
+    let older = crate::jobfile::read(&older.to_string(), crate::jobfile::Format::Json).unwrap();
+    assert_eq!(put(&job("disk: 300"), Some(&older[0])).0, spec("disk: 300"));
+}
+
+#[test]
+fn a_stored_job_without_its_mount_stays_editable() {
+    let mount = "container: { parameters: [{ key: mount, value: a }] }";
+    let (stored, findings) = put(&job(mount), None);
+    assert_eq!(heavy(&findings)[0].cause, Some(FindingCause::Unsafe));
+    let (_, findings) = put(&job(&format!("mem: 512, {mount}")), Some(&stored));
+    assert_eq!(heavy(&findings)[0].cause, Some(FindingCause::AcceptedByApi));
 }
 
 #[test]

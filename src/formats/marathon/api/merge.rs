@@ -154,6 +154,34 @@ pub fn backfill(job: &JobSpec, translated: &JobSpec, form: &AppDocument) -> JobS
     job
 }
 
+/// A warning for each parameter of Docker that the `translated` definition has, and its `job` lacks.
+/// A change of something else does not add them: they can need a permission, and a volume's driver
+/// would replace the data that the job has written.
+pub fn unapplied_parameters(job: &JobSpec, translated: &JobSpec) -> Vec<String> {
+    // Only apps have parameters, and they have one task.
+    let Some((own, sent)) = job.tasks.first().zip(translated.tasks.first()) else {
+        return Vec::new();
+    };
+    let (own, sent) = (&own.options, &sent.options);
+    let lacks_driver = sent.mounts.iter().any(|(target, how)| {
+        how.driver.is_some() && own.mounts.get(target).is_none_or(|own| own.driver.is_none())
+    });
+    let all = [
+        ("pid", sent.host_pid && !own.host_pid),
+        ("ipc", sent.ipc.is_some() && own.ipc.is_none()),
+        ("runtime", sent.runtime.is_some() && own.runtime.is_none()),
+        ("security-opt", !sent.security_opt.is_empty() && own.security_opt.is_empty()),
+        ("volume-driver", lacks_driver),
+    ];
+    let warning = |(name, _)| {
+        format!(
+            "container.docker.parameters (essential): the job runs without {name}; to apply it, \
+             remove the parameter, and add it again"
+        )
+    };
+    all.into_iter().filter(|(_, is_missing)| *is_missing).map(warning).collect()
+}
+
 /// Adds the parameters of Docker that release 0.4.0 left out.
 fn backfill_parameters(task: &mut TaskSpec, now: &TaskSpec) {
     task.options.hostname = task.options.hostname.take().or(now.options.hostname.clone());

@@ -18,6 +18,6 @@ mod tests;
 
 pub use self::document::{AppDocument, is_equivalent};
 pub use self::from_job::service_ports;
-pub use self::merge::{backfill, is_app, merge};
+pub use self::merge::{backfill, is_app, merge, unapplied_parameters};
 pub use self::selector::LabelSelector;
 pub use self::validate::{InvalidDefinition, TranslatedJob, TranslationContext};

@@ -27,6 +27,10 @@ fn spec(form: &AppDocument) -> JobSpec {
 }
 
 fn accepted(form: &AppDocument, current: Option<&JobSpec>) -> TranslatedJob {
+    in_context(current, |around| form.accept(around)).unwrap()
+}
+
+fn in_context<T>(current: Option<&JobSpec>, work: impl FnOnce(TranslationContext<'_>) -> T) -> T {
     let job = "web".parse().unwrap();
     let needs = BTreeSet::new();
     let jobs = BTreeMap::new();
@@ -38,7 +42,7 @@ fn accepted(form: &AppDocument, current: Option<&JobSpec>) -> TranslatedJob {
         cluster_networks: false,
         current,
     };
-    form.accept(around).unwrap()
+    work(around)
 }
 
 fn job(text: &str) -> JobSpec {
@@ -172,8 +176,8 @@ fn with_parameter(key: &str, value: &str) -> Value {
 #[test]
 fn what_only_stops_an_import_is_a_warning() {
     let plain = spec(&sent(with_parameter("init", "false"), None));
-    let given = "env-file=/etc/a log-driver=syslog pid=host net=backend runtime=runsc memory=9g \
-                 security-opt=seccomp=unconfined hostname=-! cpus=0.1 cpus=x stop-timeout=-1 new=1";
+    let given = "env-file=/etc/a log-driver=syslog userns=host memory=9g \
+                 hostname=-! cpus=0.1 cpus=x stop-timeout=-1 new=1";
     for (key, value) in given.split(' ').filter_map(|one| one.split_once('=')) {
         let job = accepted(&sent(with_parameter(key, value), None), None);
         assert_eq!(job.spec, plain, "{key}");
@@ -181,6 +185,63 @@ fn what_only_stops_an_import_is_a_warning() {
     }
     let unknown = json!({ "cmd": "a", "fetch": [{ "uri": "http://a/b", "new": 1 }] });
     assert!(accepted(&sent(unknown, None), None).unmet[0].starts_with("fetch[0].new (essential)"));
+}
+
+#[test]
+fn parameters_for_isolation_and_data_are_translated_as_in_an_import() {
+    let given = "pid=host ipc=host runtime=runsc security-opt=no-new-privileges volume-driver=nfs";
+    for (key, value) in given.split(' ').filter_map(|one| one.split_once('=')) {
+        let mut app = with_parameter(key, value);
+        let parameters = app["container"]["docker"]["parameters"].as_array_mut().unwrap();
+        parameters.push(json!({ "key": "volume", "value": "data:/data" }));
+        let imported = crate::translate(&crate::definitions(app.clone()), &Default::default());
+        let form = sent(app.clone(), None);
+        let now = spec(&form);
+        assert_eq!(now.tasks[0].options, imported.jobs[0].spec.tasks[0].options, "{key}");
+        assert_eq!(unapplied_parameters(&now, &now), [""; 0]);
+
+        // A job that was stored without it is not replaced by scaling, and a change warns.
+        app["container"]["docker"]["parameters"].as_array_mut().unwrap().remove(0);
+        let stored = spec(&sent(app, None));
+        let scaled = form.clone().with_instances(3);
+        assert!(merge(&stored, &now, &spec(&scaled), &scaled).unwrap().runs_the_same_as(&stored));
+        let warnings = unapplied_parameters(&backfill(&stored, &now, &form), &now);
+        assert!(matches!(&warnings[..], [one] if one.contains(key)), "{key}: {warnings:?}");
+    }
+}
+
+#[test]
+fn an_app_without_its_data_or_isolation_is_refused_unless_it_is_stored_so() {
+    let with = |key: &str, value: Value| {
+        let mut app = with_parameter("init", "true");
+        app["container"][key] = value;
+        app
+    };
+    let external = json!([{ "containerPath": "/d", "external": { "name": "a", "provider": "b" } }]);
+    let relative = json!([{ "containerPath": "/d", "hostPath": "conf" }]);
+    let plain = sent(with_parameter("init", "true"), None);
+    for (app, place) in [
+        (with_parameter("mount", "source=a,target=/d"), "/container/docker/parameters(0)"),
+        (with_parameter("volumes-from", "db"), "/container/docker/parameters(0)"),
+        (with_parameter("net", "backend"), "/container/docker/parameters(0)"),
+        (with("volumes", external), "/container/volumes(0)/external"),
+        (with("volumes", relative), "/container/volumes(0)"),
+        (with("linuxInfo", json!({ "seccomp": { "profileName": "a" } })), "/container/linuxInfo"),
+    ] {
+        let stored = sent(app.clone(), None);
+        let refused = in_context(None, |around| stored.accept(around)).unwrap_err();
+        assert_eq!(refused.errors[0].0, place);
+        assert!(
+            in_context(None, |around| stored.accept_change(&plain, around)).is_err(),
+            "{place}"
+        );
+
+        let mut changed = app;
+        changed["mem"] = json!(512);
+        let changed = sent(changed, None);
+        let job = in_context(None, |around| changed.accept_change(&stored, around)).unwrap();
+        assert!(job.unmet.iter().any(|one| one.contains("(essential)")), "{place}");
+    }
 }
 
 #[test]

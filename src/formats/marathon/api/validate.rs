@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 
 use super::{AppDocument, id};
 use crate::app_parameters::Entrance;
-use crate::finding::{Finding, FindingCause, JsonType, Weight};
+use crate::finding::{Finding, FindingCause, JsonType, Weight, accept_stored};
 use crate::group::{Definition, resolve};
 use crate::limits::{MARATHON_APP_BYTES_MAX, MARATHON_UNMET_MAX};
 use crate::model::job::JobSpec;
@@ -170,11 +170,32 @@ impl AppDocument {
         &self,
         context: TranslationContext<'_>,
     ) -> Result<TranslatedJob, InvalidDefinition> {
+        self.accept_beside(&[], context)
+    }
+
+    /// Like [`Self::accept`], for a definition that replaces the `stored` one.
+    ///
+    /// # Errors
+    /// The validation errors.
+    pub fn accept_change(
+        &self,
+        stored: &Self,
+        context: TranslationContext<'_>,
+    ) -> Result<TranslatedJob, InvalidDefinition> {
+        self.accept_beside(&stored.job(context).1, context)
+    }
+
+    fn accept_beside(
+        &self,
+        stored: &[Finding],
+        context: TranslationContext<'_>,
+    ) -> Result<TranslatedJob, InvalidDefinition> {
         if self.to_stored().len() > MARATHON_APP_BYTES_MAX {
             let why = format!("must have at most {MARATHON_APP_BYTES_MAX} bytes");
             return Err(InvalidDefinition::object("/", why));
         }
-        let (spec, findings) = self.job(context);
+        let (spec, mut findings) = self.job(context);
+        accept_stored(&mut findings, stored);
         // Marathon's own messages come first.
         let mut found =
             if self.kind == DefinitionKind::App { value_errors(&self.json) } else { Vec::new() };
@@ -255,7 +276,8 @@ fn error_for(finding: &Finding) -> Option<InvalidDefinition> {
                 format!("{}; {}", finding.why, finding.remedy)
             }
         };
-        let is_refused = is_needed(finding) || finding.cause == Some(FindingCause::ClusterNetwork);
+        let is_refused = is_needed(finding)
+            || matches!(finding.cause, Some(FindingCause::ClusterNetwork | FindingCause::Unsafe));
         return is_refused.then(|| InvalidDefinition::object(&at, why()));
     };
     let number = finding.said.parse::<f64>().ok();

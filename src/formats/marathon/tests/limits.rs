@@ -5,7 +5,6 @@ use serde_json::{Value, json};
 use super::of;
 use crate::jobfile::{self, Format, writer};
 use crate::model::job::JobSpec;
-use crate::translate_for_format_4;
 
 fn pod(first: Value) -> Value {
     let second = json!({"name": "b", "image": {"id": "b:1"}, "resources": {"mem": 512}});
@@ -24,14 +23,10 @@ fn disk_is_reserved_and_not_limited() {
         json!({"id": "/a", "container": {"docker": {"image": "a:1"}}, "disk": 256}),
         pod(json!({"name": "a", "image": {"id": "a:1"}, "resources": {"disk": 256}})),
     ] {
-        let mut job = of(definition).jobs.remove(0);
+        let job = of(definition).jobs.remove(0);
         assert_eq!((job.spec.reserved().disk, job.spec.tasks[0].resources.disk), (256 << 20, None));
-        assert!(job.spec.needs_format_5());
         assert_eq!(read(&writer::with_secrets(&job.spec).to_string()), job.spec);
 
-        translate_for_format_4(&mut job.file, &mut job.spec);
-        assert!(job.file.starts_with("# Marathon") && !job.file.contains("disk:"), "{}", job.file);
-        assert!(!job.spec.needs_format_5());
         assert_eq!(read(&job.file), job.spec);
     }
 }
