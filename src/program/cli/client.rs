@@ -643,9 +643,9 @@ pub(super) fn parse_error(
     let what = legacy::with_flags(&problem.code, crate::output::format::printable(&problem.detail));
     let mut failure = Failure::new(exit_of(status, &problem), what);
     failure.details = problem_lines("", None, &problem.problems);
-    let sent = problem.reason_code.as_deref();
-    failure.reason_code = sent.or_else(|| legacy::rejection_code(&problem.detail)).map(Box::from);
-    failure.is_unknown_route = problem.code == "unknown_route";
+    failure.reason_code = problem.reason_code.as_deref().map(Box::from);
+    // A caller without a token is asked for one.
+    failure.is_denied = matches!(problem.code.as_str(), "forbidden" | "unauthenticated");
     if problem.code == "no_leader" {
         failure.has_no_leader = true;
         failure.hint = "orch server ls; a majority of the servers must be running".to_owned();

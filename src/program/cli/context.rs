@@ -1,9 +1,12 @@
 //! Context of all commands: API client, output format, read consistency and clock.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use super::client::ApiClient;
 use super::command::Globals;
-use super::failure::Failure;
-use super::output::Output;
+use super::failure::{Exit, Failure};
+use super::output::{Output, warn};
 use super::target;
 use crate::client::connection::ClusterConnection;
 use crate::clock::{Clock, SharedClock, SystemClock};
@@ -18,6 +21,8 @@ pub(super) struct Context {
     pub(super) clock: SharedClock,
     /// Whether `put` refuses what exists.
     pub(super) only_new: bool,
+    /// Whether a read has failed that [`Self::optional`] got. Clones share it.
+    pub(super) is_incomplete: Arc<AtomicBool>,
 }
 
 impl Context {
@@ -48,7 +53,32 @@ impl Context {
             consistency,
             clock,
             only_new: globals.only_new,
+            is_incomplete: Arc::default(),
         })
+    }
+
+    /// The result of a read without which the command continues. Only a missing permission is passed
+    /// over in silence, since a token need not see everything.
+    pub(super) fn optional<T>(&self, what: &str, read: Result<T, Failure>) -> Option<T> {
+        match read {
+            Ok(value) => return Some(value),
+            Err(failure) if failure.is_denied => {}
+            Err(failure) => {
+                warn(&format!("can't read {what}: {failure}"));
+                // `--stale` asks for as much as a server can say without a leader.
+                if !(failure.has_no_leader && matches!(self.consistency, ConsistencyChoice::Stale))
+                {
+                    self.is_incomplete.store(true, Ordering::Relaxed);
+                }
+            }
+        }
+        None
+    }
+
+    /// The exit code of a command whose purpose is to report: it fails if a part is missing. A command
+    /// that has made a change does not, since a script would take the change for failed.
+    pub(super) fn report_exit(&self) -> Exit {
+        if self.is_incomplete.load(Ordering::Relaxed) { Exit::FAILED } else { Exit::DONE }
     }
 }
 

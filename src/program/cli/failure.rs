@@ -35,8 +35,8 @@ pub(super) struct Failure {
     pub(super) retryable: bool,
     /// Whether a server has answered `no_leader`.
     pub(super) has_no_leader: bool,
-    /// Whether a server has answered `unknown_route`, as one of an older release does.
-    pub(super) is_unknown_route: bool,
+    /// Whether a server has answered that the caller lacks a permission.
+    pub(super) is_denied: bool,
 }
 
 impl Failure {
@@ -49,7 +49,7 @@ impl Failure {
             reason_code: None,
             retryable: false,
             has_no_leader: false,
-            is_unknown_route: false,
+            is_denied: false,
         }
     }
 

@@ -121,8 +121,7 @@ fn store(path: &Path, name: &str, saved: SavedContext) -> Result<(), Failure> {
 }
 
 async fn token(args: &LoginArgs, context: &Context) -> Result<LoginFinished, Failure> {
-    let LoginChoices { issuers, device_flow } =
-        context.client.json(ApiCall::get(["login"])).await?;
+    let LoginChoices { issuers, .. } = context.client.json(ApiCall::get(["login"])).await?;
     let issuer = match (&args.issuer, issuers.as_slice()) {
         (_, []) => {
             return Err(Failure::new(Exit::REFUSED, "this cluster has no issuer for logins")
@@ -136,13 +135,7 @@ async fn token(args: &LoginArgs, context: &Context) -> Result<LoginFinished, Fai
         }
     };
     let hint = format!("--issuer with one of {}", issuers.join(", "));
-    if args.device && !device_flow {
-        return Err(Failure::new(
-            Exit::REFUSED,
-            "--device: the server's release has no device flow",
-        )
-        .hint("orch login --no-browser"));
-    } else if args.device {
+    if args.device {
         return login_device::token(issuer, hint, context).await;
     }
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, args.port)).await;

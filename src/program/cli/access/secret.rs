@@ -175,10 +175,6 @@ pub(crate) fn describe_write(id: &SecretId, written: &SecretWritten) -> String {
     let what = if written.changed { "written" } else { "unchanged" };
     let mut text = format!("secret {id} {what} (version {})", written.version);
     text.push_str(&value_changes::describe(&written.deployments, Some(id.project.as_str())));
-    // Servers up to 0.4.0 only send `restarted`.
-    if written.deployments.is_empty() && !written.restarted.is_empty() {
-        text.push_str(&format!("; restarting {}", written.restarted.join(", ")));
-    }
     if !written.signalled.is_empty() {
         text.push_str(&format!("; signalling {}", written.signalled.join(", ")));
     }

@@ -2,7 +2,7 @@
 
 use crate::client::ApiCall;
 use crate::context::Context;
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::output::format::printable;
 use crate::output::{note, warn};
 use crate::view::Page;
@@ -18,8 +18,8 @@ async fn fetch(context: &Context) -> Result<Vec<StandingOrderRow>, Failure> {
 
 /// The lines for `orch status`, which shows suspended backups and sources elsewhere.
 pub(crate) async fn warnings(context: &Context, project: Option<String>) -> String {
-    // Servers of older releases don't have the route.
-    let mut rows = fetch(context).await.unwrap_or_default();
+    let mut rows =
+        context.optional("the standing orders", fetch(context).await).unwrap_or_default();
     rows.retain(|row| project.is_none() || row.project.is_none() || row.project == project);
     rows.retain(|row| !row.suspended);
     let lines = rows.iter().filter_map(StandingOrderRow::warning);
@@ -30,13 +30,8 @@ pub(crate) async fn warnings(context: &Context, project: Option<String>) -> Stri
 /// Reports what is left behind after access was taken away. Only here are unknown authors
 /// mentioned, since only now does it matter.
 pub(super) async fn warn_after_revocation(context: &Context) {
-    let rows = match fetch(context).await {
-        Ok(rows) => rows,
-        // Servers of older releases don't have the route.
-        Err(failure) if failure.exit == Exit::NOT_FOUND => return,
-        Err(_) => {
-            return note("Backups, receivers and webhooks were not checked; see: orch status");
-        }
+    let Some(rows) = context.optional("the standing orders", fetch(context).await) else {
+        return note("Backups, receivers and webhooks were not checked; see: orch status");
     };
     rows.iter().filter_map(StandingOrderRow::warning).for_each(|line| warn(&line));
     let unknown = Vec::from_iter(rows.iter().filter(|row| row.author.is_none()));

@@ -141,11 +141,10 @@ async fn create(args: CreateArgs, context: &Context) -> Result<(), Failure> {
 
 async fn revoke(token: &TokenName, context: &Context) -> Result<(), Failure> {
     // The caller may lack read:token, and a token is revoked all the same.
-    let rows = tokens(context).await;
+    let rows = context.optional("the tokens", tokens(context).await);
     let call = ApiCall::new(Method::DELETE, ["tokens", token.as_str()]).hint(HINT);
     context.client.send(call).await?;
-    let known =
-        rows.as_ref().ok().and_then(|rows| rows.iter().find(|row| row.name == token.as_str()));
+    let known = rows.as_ref().and_then(|rows| rows.iter().find(|row| row.name == token.as_str()));
     let kept = known.filter(|row| row.user.is_none());
     let mut revoked = json!({ "revoked": token });
     if let Some(row) = kept.filter(|row| !further_roles(row).is_empty()) {
@@ -200,12 +199,7 @@ fn scope(token: &TokenRow) -> String {
     let own = (!allows.is_empty())
         .then(|| format!("{} {}", allows.join(" and "), format_project(token.project.as_ref())));
     let all: Vec<_> = own.into_iter().chain(further_roles(token)).collect();
-    if all.is_empty() {
-        // Servers of older releases don't name them.
-        "the roles that are bound to it".to_owned()
-    } else {
-        all.join(", ")
-    }
+    if all.is_empty() { "the roles that are bound to it".to_owned() } else { all.join(", ") }
 }
 
 async fn tokens(context: &Context) -> Result<Vec<TokenRow>, Failure> {

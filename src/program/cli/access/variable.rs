@@ -184,7 +184,7 @@ pub(crate) async fn run(args: VarArgs, context: &Context) -> Outcome {
         VarVerb::Rm { path, if_index, layer, wait } => {
             let query = WriteVariable { if_index, ..write_query(&layer, context)? };
             let call = ApiCall::new(Method::DELETE, route(&path)).query(&query).hint(HINT);
-            let deployments = wait.send_removal(call, context).await?;
+            let deployments = value_changes::send_removal(call, context).await?;
             let mut removed = json!({ "removed": path });
             if !deployments.is_empty() {
                 removed["deployments"] = json!(deployments);

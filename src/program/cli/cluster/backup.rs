@@ -148,8 +148,7 @@ pub(crate) async fn run(args: BackupArgs, context: &Context) -> Outcome {
         }
         BackupVerb::Restore(args) => restore::run(*args, context).await?,
         BackupVerb::Rm { backup, snapshot: Some(id), yes } => {
-            let data = "with its data (below format 5, a later expiry removes that)";
-            confirm(yes, &format!("This removes snapshot {id} for good, {data}."))?;
+            confirm(yes, &format!("This removes snapshot {id} for good, with its data."))?;
             let call = backup.call(Method::DELETE, &["snapshots"]).parameter("id", &id);
             context.client.send(call.without_key().without_timeout()).await?;
             done(format!("removed snapshot {id}"))?;

@@ -67,9 +67,11 @@ async fn list(context: &Context) -> Result<Vec<CertificateRow>, Failure> {
 /// Failed orders and expiring certificates, for `orch status`.
 pub(crate) async fn warnings(context: &Context) -> String {
     let query = Read { consistency: context.consistency };
-    // The caller may lack the permission.
     let page = context.client.json(ApiCall::get(["certificates"]).query(&query)).await;
-    let rows = page.map(|page: Page<CertificateRow>| page.items).unwrap_or_default();
+    let rows = context
+        .optional("the certificates", page)
+        .map(|page: Page<CertificateRow>| page.items)
+        .unwrap_or_default();
     let all: Vec<&String> = rows.iter().flat_map(|row| &row.warnings).collect();
     let mut text = String::new();
     for warning in all.iter().take(WARNINGS_SHOWN) {

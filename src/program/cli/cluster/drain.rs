@@ -10,7 +10,6 @@ use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::follow::Follower;
 use crate::model::name::NodeName;
-use crate::model::reason::legacy;
 use crate::model::time::Millis;
 use crate::observe::volume::moves::describe_plan;
 use crate::output::format::{printable, until};
@@ -86,7 +85,9 @@ pub(super) async fn dry_run(
         .flat_map(|plan| &plan.warnings)
         .for_each(|it| warn(it));
     // A token may be allowed to drain nodes, and not to read them.
-    if !move_volumes && let Ok(status) = fetch(node, context).await {
+    if !move_volumes
+        && let Some(status) = context.optional(&format!("node {node}"), fetch(node, context).await)
+    {
         status.drain_warnings.iter().for_each(|text| warn(text));
     }
     let describe =
@@ -159,7 +160,7 @@ async fn wait_until_empty(node: &NodeName, context: &Context) -> Outcome {
 
 /// The replica's name, for example `db.0`.
 fn name(left: &DrainLeft) -> String {
-    left.replica.clone().unwrap_or_else(|| legacy::drained_replica(&left.message).to_owned())
+    left.replica.as_ref().unwrap_or(&left.message).clone()
 }
 
 fn report_result(

@@ -8,13 +8,15 @@ use crate::view::network::{NetworkRow, TunnelRow};
 /// Lines for networks, and for nodes.
 const WARNINGS_SHOWN: usize = 5;
 
-/// Empty without cluster networks. Older servers lack the routes, and some callers the permission.
+/// Empty without cluster networks.
 pub(crate) async fn warnings(context: &Context, project: Option<String>) -> String {
-    let rows = networks(context, project).await.unwrap_or_default();
+    let rows =
+        context.optional("the networks", networks(context, project).await).unwrap_or_default();
     if rows.is_empty() {
         return String::new();
     }
-    describe(&rows, &tunnels(context).await.map(|list| list.items).unwrap_or_default())
+    let nodes = context.optional("the tunnels", tunnels(context).await);
+    describe(&rows, &nodes.map(|list| list.items).unwrap_or_default())
 }
 
 fn describe(networks: &[NetworkRow], nodes: &[TunnelRow]) -> String {

@@ -108,7 +108,9 @@ async fn list(context: &Context) -> Result<Vec<PoolRow>, Failure> {
 /// The lines of `orch status` about pools; none if the caller may not list them.
 pub(crate) async fn warnings(context: &Context) -> String {
     let mut text = String::new();
-    for PoolRow { name, warnings, .. } in list(context).await.unwrap_or_default() {
+    for PoolRow { name, warnings, .. } in
+        context.optional("the pools", list(context).await).unwrap_or_default()
+    {
         for warning in warnings {
             let what = printable(&warning);
             text.push_str(&format!("\nwarning: pool {name}: {what}; try: orch pool status {name}"));

@@ -29,8 +29,8 @@ pub(crate) struct RecoverArgs {
     /// Continue although the data directory is damaged, and has lost entries
     #[arg(long)]
     accept_missing: bool,
-    /// Continue although the other servers may run 0.4.0 or older, and would accept writes if they
-    /// returned: you must empty each of them before it is switched on
+    /// Continue although the other servers may be too old to notice a recovery, and would accept
+    /// writes if they returned: you must empty each of them before it is switched on
     #[arg(long, conflicts_with = "save")]
     accept_old_servers: bool,
     /// Only write the state to this new snapshot file; the data directory is not changed

@@ -25,9 +25,8 @@ pub(super) fn warn_of(status: &RestorePauseStatus) {
 }
 
 pub(crate) async fn warn_of_pause(context: &Context) {
-    // Servers of older releases don't have the route.
     let status = context.client.json::<RestorePauseStatus>(ApiCall::get(["snapshot", "pause"]));
-    warn_of(&status.await.unwrap_or_default());
+    warn_of(&context.optional("what a restore has paused", status.await).unwrap_or_default());
 }
 
 pub(super) async fn resume(yes: bool, context: &Context) -> Result<(), Failure> {

@@ -130,6 +130,7 @@ pub(crate) async fn run(verb: ServerVerb, context: &Context, backends: &Backends
                 note(&warning);
             }
             warn_of_clocks(context).await;
+            return Ok(context.report_exit());
         }
         ServerVerb::SetTime => {
             let call = ApiCall::new(Method::POST, ["time", "set"]).without_key().hint(HINT);
@@ -173,8 +174,8 @@ pub(crate) async fn warn_of_clocks(context: &Context) {
     if !context.output.is_text() {
         return;
     }
-    // Servers of older releases don't have the route.
     let status = context.client.json::<TimeStatus>(ApiCall::get(["time"])).await;
+    let status = context.optional("the state of the clocks", status);
     for one in status.into_iter().flat_map(|status| status.warnings) {
         warn(&format!("{}; {}: {}", one.sentence, one.next_step.why, one.next_step.command));
     }

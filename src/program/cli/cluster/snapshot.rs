@@ -24,16 +24,10 @@ use crate::local_file::{interruptible, is_special};
 use crate::model::name::ProjectName;
 use crate::output::format::{age, bytes, count, or_dash};
 use crate::output::{note, warn};
-use crate::view::Page;
 use crate::view::query::{RestoreSnapshot, SaveSnapshot};
-use crate::view::server::{KEYRING_HEADER, RestoreReply, ServerRow};
+use crate::view::server::{KEYRING_HEADER, RestoreReply};
 use crate::view::snapshot::{RestorePlan, SnapshotSummary, VerifiedSnapshot};
 use zeroize::Zeroizing;
-
-/// The format of `Rule::RestoresKeepTopics`. The command line does not build on `state`.
-const KEEPS_TOPICS_FORMAT: u32 = 4;
-/// The format of `Rule::RestorePauses`.
-const REHEARSAL_FORMAT: u32 = 5;
 
 /// Verbs of `orch snapshot`.
 #[derive(Debug, Args)]
@@ -261,10 +255,6 @@ async fn restore(
         VerifiedSnapshot::Known(summary) => Some(*summary),
         VerifiedSnapshot::Newer { .. } => None,
     };
-    if query.rehearsal && has_servers_below(REHEARSAL_FORMAT, context).await {
-        let message = "--rehearsal needs servers of 0.5.0 or later; upgrade every server";
-        return Err(Failure::new(Exit::REFUSED, message).hint("orch server ls -o wide"));
-    }
     let keyring = keyring.text()?;
     let project = query.project.as_ref().or(summary.as_ref().and_then(|all| all.project.as_ref()));
     let only = project.map(|name| format!("project {name}"));
@@ -273,21 +263,7 @@ async fn restore(
             .await;
     }
     let call = ApiCall::new(Method::POST, ["snapshot", "plan"]).query(&query).file(file.clone());
-    let plan = match context.client.json::<RestorePlan>(call.without_key()).await {
-        // They lack the route, and may close the connection during the upload.
-        Err(failure)
-            if !dry_run
-                && !query.rehearsal
-                && failure.exit != Exit::REFUSED
-                && has_servers_below(KEEPS_TOPICS_FORMAT, context).await =>
-        {
-            warn(
-                "servers before 0.4.0 can't tell what the restore would lose, and also replace topics",
-            );
-            RestorePlan::default()
-        }
-        plan => plan?,
-    };
+    let plan: RestorePlan = context.client.json(call.without_key()).await?;
     plan.warnings.iter().for_each(|warning| warn(warning));
     if plan.topics_kept > 0 {
         let topics = count(plan.topics_kept, "topic", "topics");
@@ -343,12 +319,6 @@ async fn restore(
     }
     restore_pause::warn_of(&reply.paused);
     Ok(())
-}
-
-async fn has_servers_below(format: u32, context: &Context) -> bool {
-    let servers = context.client.json::<Page<ServerRow>>(ApiCall::get(["servers"])).await;
-    let is_older = |one: &ServerRow| one.version.is_some() && one.format < Some(format);
-    servers.is_ok_and(|all| all.items.iter().any(is_older))
 }
 
 fn confirm(

@@ -36,8 +36,8 @@ const HASH_TIMEOUT: Duration = Duration::from_secs(120);
 /// Flags of `orch server upgrade`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
-  orch server upgrade --from orch-0.5.0-linux-x86_64.tar.gz
-  orch server upgrade --from orch-0.5.0-linux-x86_64.tar.gz --from orch-0.5.0-linux-aarch64.tar.gz
+  orch server upgrade --from orch-VERSION-linux-x86_64.tar.gz
+  orch server upgrade --from orch-VERSION-linux-x86_64.tar.gz --from orch-VERSION-linux-aarch64.tar.gz
   orch server upgrade --from https://files.example/orch.tar.gz --timeout 5m
 
 Save a snapshot first: see orch help upgrade.")]
@@ -82,11 +82,7 @@ pub(crate) async fn run(args: UpgradeArgs, context: &Context) -> Outcome {
     let is_old = |member: &UpgradeTarget| !programs.is_run_by(&member.runs);
     let (version, sent) = send_to_all(&all, &programs).await.map_err(unchanged)?;
     if all.iter().any(is_old) {
-        note(
-            "warning: once all servers are upgraded, an older orch can't inspect their snapshots, \
-             and orch snapshot save of release 0.2.0 or older fails; if a backup timer runs one, \
-             stop now and upgrade that machine first",
-        );
+        note("warning: once all servers are upgraded, an older orch can't inspect their snapshots");
     }
     if all.len() < 3 && all.iter().any(is_old) {
         note("warning: with fewer than 3 servers, writes wait while one restarts");
@@ -181,11 +177,6 @@ async fn members(client: &ApiClient) -> Result<Vec<UpgradeTarget>, Failure> {
         let call = ApiCall::get(PROGRAM).with_timeout(HASH_TIMEOUT);
         let runs = client.json::<ProgramReply>(call).await;
         let runs = runs.map_err(|failure| match failure.exit {
-            Exit::NOT_FOUND => Failure::new(
-                Exit::REFUSED,
-                format!("the release on {name} can't replace its program"),
-            )
-            .hint("install the package instead: orch help upgrade"),
             Exit::FAILED => Failure {
                 hint: format!("run this on a host that reaches the API of {name}"),
                 ..failure.retryable()

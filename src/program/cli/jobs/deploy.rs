@@ -255,13 +255,15 @@ async fn status(which: &DeploymentSelector, wait: bool, context: &Context) -> Ou
     if !wait || is_finished(&row) {
         // After a failed check, the job's newest deployment is the revert, which has no figures.
         let failed = match &row.reverts {
-            Some(id) => read(id, context).await.ok().filter(|failed| failed.steps.is_some()),
+            Some(id) => context
+                .optional(&format!("deployment {id}"), read(id, context).await)
+                .filter(|failed| failed.steps.is_some()),
             None => None,
         };
         let failed = failed.map(|failed| format!("\n{}", describe(&failed, &context.output)));
         let text = || with_failures(&row, &context.output) + failed.as_deref().unwrap_or_default();
         context.output.value(&row, text)?;
-        return Ok(if wait { exit_of(&row) } else { Exit::DONE });
+        return Ok(if wait { exit_of(&row) } else { context.report_exit() });
     }
     let wrong =
         |_| Failure::failed(format!("the server returned an invalid job name: {:?}", row.job));

@@ -77,12 +77,7 @@ pub(crate) async fn run(args: ImageArgs, context: &Context) -> Outcome {
             remove(RemoveImage { project: project.name(), name, force }, context).await
         }
     };
-    match result {
-        Err(failure) if failure.is_unknown_route => Err(Failure::failed(
-            "the server's release can't store images; upgrade it, or use a registry",
-        )),
-        other => other.map(|()| Exit::DONE),
-    }
+    result.map(|()| Exit::DONE)
 }
 
 async fn push_image(

@@ -229,23 +229,19 @@ fn read(path: &Path, project: &ProjectName) -> Result<InputFile, Failure> {
     }
     let parent = if stdin { None } else { path.parent() };
     let directory = parent.map(Path::to_owned).unwrap_or_default();
-    match jobfile::read_with_warnings(
+    match jobfile::read_with_loader(
         Some(Box::new(LocalFiles { directory })),
         &text,
         format,
         project,
     ) {
         // The API can't read the file's own files, so that it gets their contents.
-        Ok((jobs, ignored)) if text.contains(ENV_FILE) => {
-            ignored
-                .iter()
-                .flatten()
-                .for_each(|text| note(&format!("warning: {}", printable(text))));
+        Ok(jobs) if text.contains(ENV_FILE) => {
             let whole = jobs.iter().map(crate::jobfile::writer::with_secrets).collect::<Vec<_>>();
             let text = serde_json::Value::from(whole).to_string();
             Ok(InputFile::Jobs(JobFile { name, text, format: Format::Json, jobs }))
         }
-        Ok((jobs, _)) => Ok(InputFile::Jobs(JobFile { name, text, format, jobs })),
+        Ok(jobs) => Ok(InputFile::Jobs(JobFile { name, text, format, jobs })),
         Err(problems) => Err(to_failure(&name, &text, problems)),
     }
 }

@@ -17,7 +17,7 @@ pub(super) struct JobNodes(BTreeMap<String, bool>);
 
 impl JobNodes {
     /// Has to be called before the job is stopped, since a purge deletes its allocations. If they
-    /// can't be read, the stop is tried all the same, and reports the error.
+    /// can't be read, the stop is tried all the same.
     pub(super) async fn read(id: &JobId, context: &Context) -> Self {
         let query = ListAllocations {
             project: Some(id.project.to_string()),
@@ -29,7 +29,9 @@ impl JobNodes {
         let rows =
             context.client.list::<AllocationRow>(ApiCall::get(["allocations"]).query(&query));
         let mut nodes = BTreeMap::new();
-        for row in rows.await.unwrap_or_default() {
+        for row in
+            context.optional(&format!("the replicas of {id}"), rows.await).unwrap_or_default()
+        {
             let has_ended = matches!(
                 row.state,
                 AllocationState::Stopped | AllocationState::Complete | AllocationState::Failed
@@ -47,7 +49,7 @@ impl JobNodes {
         if all.iter().all(|nodes| nodes.0.is_empty()) {
             return None;
         }
-        context.client.list::<NodeRow>(ApiCall::get(["nodes"])).await.ok()
+        context.optional("the nodes", context.client.list::<NodeRow>(ApiCall::get(["nodes"])).await)
     }
 
     /// Those that are lost in a list of the cluster's nodes, or were removed before it.

@@ -71,7 +71,7 @@ pub(crate) async fn run(args: ReleaseArgs, context: &Context) -> Outcome {
 
 async fn list(project: Option<String>, context: &Context) -> Result<Vec<ReleaseRow>, Failure> {
     let query = ListJobs { project, consistency: context.consistency, ..ListJobs::default() };
-    context.client.list(ApiCall::get(["releases"]).query(&query)).await.map_err(explain_old_server)
+    context.client.list(ApiCall::get(["releases"]).query(&query)).await
 }
 
 async fn fetch(id: &ReleaseId, context: &Context) -> Result<ReleaseRow, Failure> {
@@ -79,18 +79,7 @@ async fn fetch(id: &ReleaseId, context: &Context) -> Result<ReleaseRow, Failure>
         ProjectRead { project: Some(id.project.to_string()), consistency: context.consistency };
     let number = id.number.to_string();
     let call = ApiCall::get(["releases", number.as_str()]).query(&query).hint("orch release ls");
-    context.client.json(call).await.map_err(explain_old_server)
-}
-
-/// Why a server does not know the routes of releases.
-const OLD_SERVER: &str = "releases need a server later than 0.4.0";
-
-fn explain_old_server(failure: Failure) -> Failure {
-    if failure.is_unknown_route {
-        Failure::new(Exit::REFUSED, OLD_SERVER).hint("orch history JOB, and orch rollback JOB")
-    } else {
-        failure
-    }
+    context.client.json(call).await
 }
 
 /// A write is repeated with its key for a while. If no attempt got a reply, one may still have been

@@ -150,7 +150,7 @@ async fn submit(args: RunArgs, changed_images: &mut Vec<String>, context: &Conte
     for id in files.iter().flat_map(|file| &file.jobs).map(JobSpec::id) {
         check_new(format!("job {id}"), exists(&id, context), context).await?;
     }
-    let file_mounts = guard_files(&mut files, application.as_ref(), &args.project, context).await?;
+    guard_files(&mut files, application.as_ref(), context).await?;
     let order = topological_ranks(files.iter().flat_map(|file| &file.jobs));
     files
         .sort_by_key(|file| file.jobs.iter().filter_map(|job| order.get(&job.id())).max().copied());
@@ -287,11 +287,6 @@ async fn submit(args: RunArgs, changed_images: &mut Vec<String>, context: &Conte
     }
     if args.detach || !context.output.is_text() {
         print(&rows, context)?;
-    }
-    if !args.detach && outcome == Exit::DONE {
-        for mount in &file_mounts {
-            mount.check_replicas("the job is up with it", context).await?;
-        }
     }
     if outcome == Exit::DONE {
         prepared.built.confirm(args.detach, context).await?;

@@ -502,7 +502,7 @@ async fn control(
         && context.output.is_text()
     {
         // It names the cleanup steps that still run. The run is cancelled, also if this fails.
-        let status = read(&job, run, context).await.ok();
+        let status = context.optional("the cancelled run", read(&job, run, context).await);
         status
             .iter()
             .filter(|status| status.row.ended_at.is_none())

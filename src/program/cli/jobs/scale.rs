@@ -86,7 +86,8 @@ pub(crate) async fn run(args: ScaleArgs, context: &Context) -> Outcome {
         })?;
         // The job is scaled also if the caller may not read it.
         let read = ApiCall::new(Method::GET, ["jobs", id.name.as_str()]).query(&query);
-        let status: Option<JobStatus> = context.client.json(read).await.ok();
+        let status: Option<JobStatus> =
+            context.optional(&format!("job {id}"), context.client.json(read).await);
         let name = job_name(&job.project, &job.job);
         job.warnings.iter().for_each(|text| crate::output::warn(&format!("job {name}: {text}")));
         lines.push(match (*replicas, status.and_then(|status| status.autoscale)) {

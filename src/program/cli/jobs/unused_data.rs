@@ -29,8 +29,8 @@ pub(super) async fn confirm_unused_data(
             .body(file.text.clone(), file.format.content_type());
         match context.client.json::<VolumePlanReply>(call).await {
             Ok(reply) => warnings.extend(reply.warnings),
-            // Servers of older releases don't have the route, and a token may write jobs without
-            // reading them. The submission reports any other refusal.
+            // A token may write jobs without reading them. The submission reports any other
+            // refusal.
             Err(failure) if [Exit::NOT_FOUND, Exit::REFUSED].contains(&failure.exit) => {}
             Err(mut failure) => {
                 failure.message = format!("{}: {}", file.name, failure.message);

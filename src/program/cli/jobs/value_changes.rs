@@ -8,13 +8,12 @@ use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::model::name::JobId;
-use crate::model::reason::legacy;
 use crate::model::time::Millis;
 use crate::output::format::{count, job_name, printable};
 use crate::view::job::SubmittedJob;
 use crate::view::value_change::{ValueDeployment, ValueDeployments};
 
-/// The query parameter that asks for all deployments. Servers up to 0.4.0 refuse it.
+/// The query parameter that asks for all deployments.
 const PARAMETER: &str = "deployments";
 
 /// Flags of the commands that change a value.
@@ -29,31 +28,9 @@ pub(crate) struct ValueWaitFlags {
 }
 
 impl ValueWaitFlags {
-    /// Sends a write. With `--wait`, a server that can't name the deployments changes nothing.
+    /// Sends a write. With `--wait`, it asks for all deployments.
     pub(crate) async fn send(self, call: ApiCall, context: &Context) -> Result<Response, Failure> {
-        if !self.wait {
-            return context.client.send(call).await;
-        }
-        send_if_supported(call, context).await?.ok_or_else(|| {
-            let message = "--wait needs a server later than 0.4.0; nothing was changed";
-            Failure::new(Exit::REFUSED, message).hint("the same without --wait, then orch status")
-        })
-    }
-
-    /// Like [`Self::send`], for a route whose response only has a body if the request asks for the
-    /// deployments.
-    pub(crate) async fn send_removal(
-        self,
-        call: ApiCall,
-        context: &Context,
-    ) -> Result<ValueDeployments, Failure> {
-        if self.wait {
-            return crate::client::read_json(self.send(call, context).await?).await;
-        }
-        match send_if_supported(call.clone(), context).await? {
-            Some(response) => crate::client::read_json(response).await,
-            None => context.client.send(call).await.map(|_| ValueDeployments::default()),
-        }
+        context.client.send(if self.wait { call.parameter(PARAMETER, "true") } else { call }).await
     }
 
     /// With `--wait`, waits for the deployments, and prints their results.
@@ -78,12 +55,12 @@ impl ValueWaitFlags {
     }
 }
 
-/// Sends a write that asks for its deployments; none if the server is too old for that.
-async fn send_if_supported(call: ApiCall, context: &Context) -> Result<Option<Response>, Failure> {
-    match context.client.send(call.parameter(PARAMETER, "true")).await {
-        Err(failure) if legacy::refuses_parameter(&failure.message, PARAMETER) => Ok(None),
-        sent => sent.map(Some),
-    }
+/// Sends a write whose response only has a body if the request asks for the deployments.
+pub(crate) async fn send_removal(
+    call: ApiCall,
+    context: &Context,
+) -> Result<ValueDeployments, Failure> {
+    context.client.json(call.parameter(PARAMETER, "true")).await
 }
 
 fn target(deployment: &ValueDeployment) -> Result<WaitTarget, Failure> {
@@ -151,43 +128,11 @@ pub(crate) fn add_targets(
 
 #[cfg(test)]
 mod tests {
-    use axum::http::{StatusCode, Uri};
-    use axum::{Json, Router};
-    use reqwest::Method;
     use serde_json::json;
 
     use super::*;
 
     const WAIT: ValueWaitFlags = ValueWaitFlags { wait: true, timeout: None };
-
-    /// A server that refuses the parameter, as release 0.4.0 does.
-    async fn old_server() -> Context {
-        let router = Router::new().fallback(|uri: Uri| {
-            let detail = "unknown query parameter \"deployments\"; known: project";
-            let problem = json!({
-                "type": "x", "title": "x", "status": 400, "detail": detail, "code": "bad_request"
-            });
-            let status = if uri.query().is_some_and(|query| query.contains(PARAMETER)) {
-                StatusCode::BAD_REQUEST
-            } else {
-                StatusCode::OK
-            };
-            std::future::ready((status, Json(problem)))
-        });
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = format!("http://{}", listener.local_addr().unwrap());
-        tokio::spawn(async move { axum::serve(listener, router).await });
-        Context::for_server(&address)
-    }
-
-    #[tokio::test]
-    async fn an_old_server_refuses_only_a_change_that_waits() {
-        let context = old_server().await;
-        let call = || ApiCall::new(Method::DELETE, ["variables", "host"]);
-        let failure = WAIT.send_removal(call(), &context).await.unwrap_err();
-        assert!(failure.message.starts_with("--wait needs a server later"), "{failure:?}");
-        assert!(ValueWaitFlags::default().send_removal(call(), &context).await.unwrap().is_empty());
-    }
 
     #[test]
     fn a_blocked_job_is_not_said_to_restart() {

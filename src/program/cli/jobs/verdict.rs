@@ -4,7 +4,6 @@ use serde_json::Value;
 
 use super::progress::WaitTarget;
 use crate::context::Context;
-use crate::model::reason::legacy;
 use crate::observe::status::{why_failed, why_unplaced};
 use crate::output::format::{first_line, printable, replica_name};
 use crate::view::allocation::{AllocationRow, AllocationState};
@@ -179,12 +178,6 @@ fn evaluate_active(
         return JobVerdict::Failed(reasons(status, context));
     }
     let waits = deployment.waits.as_ref();
-    // Servers of older releases have no `blocked_by`.
-    if let Some(what) = waits.map(|waits| &waits.what)
-        && legacy::awaits_failed_job(what)
-    {
-        return JobVerdict::Failed(format!("waiting for {}", printable(what)));
-    }
     if deployment.reason_code.as_deref() == Some("canary_inconclusive") && !goal.wait_for_promotion
     {
         return JobVerdict::Failed(format!(
@@ -311,8 +304,7 @@ fn evaluate_failed(failed: &DeploymentRow, status: &JobStatus, context: &Context
             "failed: {reason}; version {version}: {ready} of {desired} ready"
         )),
         DeploymentState::Successful => {
-            let cause = failed.cause.as_deref();
-            let reason = printable(cause.unwrap_or_else(|| legacy::without_revert(&failed.reason)));
+            let reason = printable(failed.cause.as_ref().unwrap_or(&failed.reason));
             JobVerdict::Failed(format!(
                 "{reason}\nreverted to version {version}: {ready} of {desired} ready\n{failures}"
             ))
@@ -504,7 +496,7 @@ mod tests {
     fn a_failed_deployment_shows_why_and_what_became_of_the_job() {
         let failed = deployment(json!({
             "status": "failed", "reason": "web.0 on n1: exit code 1; going back to version 1",
-            "reverted_by": "d3",
+            "cause": "web.0 on n1: exit code 1", "reverted_by": "d3",
             "failures": [{
                 "id": "a3", "index": 0, "version": 2, "node": "n1", "task": "web",
                 "state": "failed", "error": "exit code 1", "exit_code": 1, "oom_killed": false,
@@ -610,7 +602,7 @@ mod tests {
     fn a_job_that_can_never_fit_has_failed() {
         let more = json!({"unplaced": {
             "replicas": 2, "nodes": 1, "never_fits": true, "message": "too big (no memory: 1)",
-            "refusals": [{"reason": "no memory", "nodes": 1}]
+            "summary": "too big", "refusals": [{"reason": "no memory", "nodes": 1}]
         }});
         let verdict = judged("batch", "pending", more.clone());
         assert!(matches!(verdict, JobVerdict::Failed(why) if why.contains("1 node: no memory")));

@@ -20,7 +20,7 @@ pub(super) async fn run(
     let mut offsets = BTreeMap::new();
     loop {
         let call = ApiCall::get(["jobs", id.name.as_str(), "access-log"]).query(&query);
-        let lines = log_stream::open(call, query.r#where.as_deref(), context).await?;
+        let lines = log_stream::open(call, context).await?;
         let printed = log_stream::for_each(lines, |line: AccessLogLine| {
             if let Some(offset) = line.offset {
                 offsets.insert(line.proxy.clone(), offset);

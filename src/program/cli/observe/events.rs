@@ -192,7 +192,7 @@ fn print(event: &EventRow, context: &Context) -> Result<(), Failure> {
 
 /// An event as text: number, time, object, change and message.
 fn line(event: &EventRow) -> String {
-    let object = event.describe_subject();
+    let object = &event.subject;
     let mut text =
         format!("{:>6}  {}  {object:<16}  {}", event.index, event.at, describe_change(event));
     if !event.message.is_empty() {
@@ -299,6 +299,7 @@ mod tests {
         ];
         for (value, expected) in lines {
             let event: EventRow = serde_json::from_value(value).unwrap();
+            let event = EventRow { subject: event.describe_subject(), ..event };
             assert_eq!(
                 line(&event),
                 format!("{:>6}  2026-11-20T09:00:00.000Z  {expected}", event.index)

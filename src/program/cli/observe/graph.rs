@@ -70,7 +70,9 @@ pub(crate) async fn dependents_first(jobs: Vec<JobId>, context: &Context) -> Vec
     if jobs.len() < 2 {
         return jobs;
     }
-    let rows = fetch(None, context).await.unwrap_or_default();
+    let rows = context
+        .optional("the dependencies of the jobs", fetch(None, context).await)
+        .unwrap_or_default();
     sorted(jobs, &rows)
 }
 

@@ -13,7 +13,6 @@ const HEADERS: [&str; 6] = ["IN PROGRESS", "ID", "PROJECT", "DONE", "AGE", "MESS
 
 async fn fetch(project: Option<String>, context: &Context) -> Result<Vec<InProgressRow>, Failure> {
     let call = ApiCall::get(["operations"]).query(&MoveProject { project });
-    let call = call.hint("orch volume moves; orch backup ls; servers up to 0.4.0 lack this list");
     Ok(context.client.json::<Page<_>>(call).await?.items)
 }
 
@@ -35,8 +34,9 @@ pub(super) async fn list(project: Option<String>, context: &Context) -> Result<(
 
 /// The table below the jobs.
 pub(super) async fn overview(project: Option<String>, context: &Context) -> String {
-    // Servers of older releases don't have the route.
-    let rows = fetch(project, context).await.unwrap_or_default();
+    let rows = context
+        .optional("the operations in progress", fetch(project, context).await)
+        .unwrap_or_default();
     if rows.is_empty() {
         return String::new();
     }

@@ -8,37 +8,13 @@ use crate::client::ApiCall;
 use crate::client::lines::ResponseLines;
 use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
-use crate::model::log_match::FieldCondition;
 use crate::output::format::printable;
 use crate::output::note;
-use crate::view::logs::COMPARISONS_HEADER;
 
 const RECONNECT_DELAY: Duration = Duration::from_millis(500);
 
-/// Sends a request with these conditions; fails if the server has misread them.
-pub(super) async fn open(
-    call: ApiCall,
-    conditions: Option<&str>,
-    context: &Context,
-) -> Result<ResponseLines, Failure> {
-    let response = context.client.send(call.streaming("application/x-ndjson")).await?;
-    if let Some(text) = conditions
-        && !response.headers().contains_key(COMPARISONS_HEADER)
-    {
-        check_for_older_server(text)
-            .map_err(|why| Failure::new(Exit::REFUSED, format!("--where {why}")))?;
-    }
-    Ok(ResponseLines::of(response))
-}
-
-/// An older server only splits conditions at commas and at the first `=`.
-fn check_for_older_server(text: &str) -> Result<(), String> {
-    let meant = FieldCondition::parse_list(text).map_err(|error| error.to_string())?;
-    let read = text.split(',').filter(|part| !part.is_empty()).map(|part| part.split_once('='));
-    if meant.iter().map(FieldCondition::as_equality).eq(read) {
-        return Ok(());
-    }
-    Err(format!("{text}: the server is too old for this; upgrade it, or use only FIELD=VALUE"))
+pub(super) async fn open(call: ApiCall, context: &Context) -> Result<ResponseLines, Failure> {
+    Ok(ResponseLines::of(context.client.send(call.streaming("application/x-ndjson")).await?))
 }
 
 /// Passes each line to `print`, which returns the error that the line reports, if any.
@@ -69,17 +45,4 @@ pub(super) async fn should_resume(outcome: &Outcome, follow: bool) -> bool {
         tokio::time::sleep(RECONNECT_DELAY).await;
     }
     resumes
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn conditions_that_an_older_server_misreads_are_refused() {
-        assert_eq!(check_for_older_server("level=error,n=2"), Ok(()));
-        for text in ["status>=500", "a=1,level!=info", "a=\"b\"", "a = b", "a=~b"] {
-            assert!(check_for_older_server(text).is_err(), "{text}");
-        }
-    }
 }

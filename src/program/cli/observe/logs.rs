@@ -228,8 +228,7 @@ pub(crate) async fn run(args: LogsArgs, context: &Context) -> Outcome {
     let mut seen = LineDeduplicator::default();
     let began = Time(context.output.now).to_string();
     loop {
-        let lines =
-            log_stream::open(source.call(&query), query.r#where.as_deref(), context).await?;
+        let lines = log_stream::open(source.call(&query), context).await?;
         let printed =
             log_stream::for_each(lines, |line| print(line, &mut text, &mut seen, context)).await;
         context.output.bytes(text.end_line().as_bytes())?;
@@ -396,7 +395,7 @@ async fn read_last(
     context: &Context,
 ) -> Vec<String> {
     let read = async {
-        let mut lines = log_stream::open(source.call(query), None, context).await?;
+        let mut lines = log_stream::open(source.call(query), context).await?;
         let mut last = Vec::new();
         while let Some(text) = lines.next().await? {
             match serde_json::from_str::<LogLine>(&text) {

@@ -101,7 +101,7 @@ fn is_quoted(value: &str) -> bool {
     value.starts_with('"') && value.ends_with('"') && value.matches('"').count() == 2
 }
 
-/// Those with `=`, which older servers know, and the others.
+/// Those with `=`, and the others: the API has a field for each.
 fn matchers(flags: &[String]) -> Result<(LabelSet, Vec<String>), Failure> {
     let mut all = LabelSet::new();
     let mut filters = Vec::new();
@@ -152,7 +152,10 @@ async fn warn_of_unknown_alert(silence: &SilenceRow, context: &Context) {
     };
     let rules =
         context.client.list::<AlertRuleRow>(ApiCall::get(["alert-rules"]).query(&query)).await;
-    if rules.is_ok_and(|rules| rules.iter().all(|rule| rule.name != *name)) {
+    if context
+        .optional("the alert rules", rules)
+        .is_some_and(|rules| rules.iter().all(|rule| rule.name != *name))
+    {
         warn(&format!("there is no rule {name}; check the name: orch alert ls --rules"));
     }
 }

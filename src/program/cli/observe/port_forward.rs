@@ -102,9 +102,9 @@ pub(crate) async fn run(args: PortForwardArgs, context: &Context) -> Outcome {
     let project = Some(job.project.to_string());
     let name = Some(job.name.to_string());
     let query = CanQuery { verb: "exec".to_owned(), kind: "job".to_owned(), project, name };
-    // Servers of older releases don't have the route.
-    if let Ok(CanReply { allowed: false, reason, .. }) =
-        context.client.json(ApiCall::get(["can"]).query(&query)).await
+    let reply = context.client.json(ApiCall::get(["can"]).query(&query)).await;
+    if let Some(CanReply { allowed: false, reason, .. }) =
+        context.optional("your permissions", reply)
     {
         return Err(Failure::new(Exit::REFUSED, reason));
     }

@@ -8,7 +8,7 @@ use crate::access::project;
 use crate::client::ApiCall;
 use crate::cluster::backup;
 use crate::context::Context;
-use crate::failure::{Exit, Failure, Outcome};
+use crate::failure::{Failure, Outcome};
 use crate::jobs::deploy;
 use crate::jobs::{runs, source};
 use crate::model::image::short;
@@ -74,7 +74,7 @@ pub(crate) async fn run(args: StatusArgs, context: &Context) -> Outcome {
     if args.job.is_none() {
         crate::migration::zk::warn_of_clients(context).await;
     }
-    Ok(Exit::DONE)
+    Ok(context.report_exit())
 }
 
 pub(crate) async fn exists(id: &JobId, context: &Context) -> Result<bool, Failure> {
@@ -108,8 +108,8 @@ async fn list(args: &StatusArgs, context: &Context) -> Result<(), Failure> {
         ]
     })?;
     if output.is_text() {
-        // Servers of older releases don't have the route.
-        let status = context.client.json(ApiCall::get(["marathon"])).await.unwrap_or_default();
+        let status = context.client.json(ApiCall::get(["marathon"])).await;
+        let status = context.optional("the state of Marathon's API", status).unwrap_or_default();
         let text = in_progress::overview(args.project.name(), context).await
             + &super::volume::operations::incomplete_warnings(args.project.name(), context).await
             + &source::show::overview(args.project.name(), context).await
@@ -140,9 +140,9 @@ const EXCEPTIONS_SHOWN: usize = 20;
 /// caller may see.
 async fn exceptions(args: &StatusArgs, context: &Context) -> String {
     let query = List { consistency: context.consistency, ..List::default() };
-    // Servers of older releases don't have the route.
     let rows = context.client.list(ApiCall::get(["exceptions"]).query(&query)).await;
-    let mut rows: Vec<ExceptionRow> = rows.unwrap_or_default();
+    let mut rows: Vec<ExceptionRow> =
+        context.optional("the exceptions of jobs", rows).unwrap_or_default();
     rows.retain(|row| args.project.name().is_none_or(|project| project == row.project));
     let more = rows.split_off(rows.len().min(EXCEPTIONS_SHOWN));
     let text = project::names::exceptions(&rows);
@@ -156,8 +156,8 @@ async fn exceptions(args: &StatusArgs, context: &Context) -> String {
 
 /// Recent errors of the servers' background work.
 async fn controller_errors(context: &Context) -> String {
-    // Servers of older releases don't have the route.
     let page = context.client.json(ApiCall::get(["controllers", "errors"])).await;
+    let page = context.optional("the errors of the controllers", page);
     let rows = page.map(|page: Page<ControllerErrorRow>| page.items).unwrap_or_default();
     let line = |row: &ControllerErrorRow| {
         let ago = age(context.output.now, row.at);
@@ -213,9 +213,8 @@ async fn image_warnings(
     context: &Context,
 ) -> String {
     let query = ListJobs { project, consistency: context.consistency, ..ListJobs::default() };
-    // Servers of older releases don't have the route, and the caller may lack the permission.
-    let rows: Vec<ImageView> =
-        context.client.list(ApiCall::get(["images"]).query(&query)).await.unwrap_or_default();
+    let rows = context.client.list::<ImageView>(ApiCall::get(["images"]).query(&query)).await;
+    let rows = context.optional("the pushed images", rows).unwrap_or_default();
     let needed =
         rows.iter().filter(|row| row.is_needed() && job.is_none_or(|job| row.jobs.contains(job)));
     let lines = needed.filter_map(|row| {
@@ -239,11 +238,7 @@ pub(crate) fn image_line(image: &PinnedImage) -> String {
 pub(crate) fn describe(status: &JobStatus, output: &Output) -> String {
     let row = &status.row;
     let name = job_name(&row.project, &row.job);
-    let mut text = match status.sentence.as_str() {
-        // Servers of older releases don't send a sentence.
-        "" => format!("{name} is {}\n", row.state),
-        sentence => format!("{}\n", printable(sentence)),
-    };
+    let mut text = format!("{}\n", printable(&status.sentence));
     text.push_str(&format!(
         "{} job, {}, version {}, priority {}, created {} ago, changed {} ago\n",
         row.r#type,
@@ -437,9 +432,8 @@ fn checks(copies: &[AllocationRow]) -> Vec<(String, &CheckRow)> {
 /// Why replicas are unplaced: the number of nodes for each reason.
 pub(crate) fn why_unplaced(unplaced: &Unplaced) -> String {
     // The message ends with the reasons in parentheses; here, each reason gets a line.
-    let summary = unplaced.summary.as_deref();
-    let sentence = summary.unwrap_or_else(|| legacy::without_refusals(&unplaced.message));
-    if sentence == unplaced.message {
+    let sentence = unplaced.summary.as_ref().unwrap_or(&unplaced.message);
+    if *sentence == unplaced.message {
         return format!("{}\n", printable(sentence));
     }
     let mut text = format!("{}:\n", printable(sentence));
@@ -501,7 +495,11 @@ fn describe_exit(code: i32) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::command::Globals;
+    use crate::failure::Exit;
     use crate::output::Format;
+    use crate::view::restore_pause::RestorePauseStatus;
+    use axum::http::StatusCode;
 
     #[test]
     fn it_says_in_words_why_a_job_is_not_running() {
@@ -527,7 +525,8 @@ mod tests {
             }],
             "unplaced": {"replicas": 1, "nodes": 4, "never_fits": true, "refusals": [
                 {"reason": "no memory", "nodes": 3}, {"reason": "constraint attr.zone != c", "nodes": 1}
-            ], "message": "1 replica not placed: no node can take another (no memory: 3, …)"},
+            ], "message": "1 replica not placed: no node can take another (no memory: 3, …)",
+            "summary": "1 replica not placed: no node can take another"},
             "failures": [{
                 "id": "a2", "index": 1, "node": "n2", "task": "app", "state": "starting",
                 "error": "exited", "exit_code": 137, "oom_killed": true, "restarts": 3,
@@ -566,5 +565,56 @@ mod tests {
              \x20 orch node ls          list nodes with their free resources\n\
              \x20 orch run FILE         submit the job again with requirements that fit\n"
         );
+    }
+
+    /// The exit code of `orch status` if one route answers with an error, and all others have nothing to
+    /// report.
+    async fn exit_with(
+        path: &'static str,
+        status: u16,
+        code: &'static str,
+        globals: Globals,
+    ) -> Exit {
+        let router = axum::Router::new().fallback(move |uri: axum::http::Uri| {
+let (status, body) = match uri.path() {
+asked if asked == path => {
+(status, json!({"type": "x", "title": "x", "status": status, "detail": "x", "code": code}))
+}
+"/v1/time" => (200, json!({"cluster_time": "2026-11-20T09:00:00Z", "warnings": []})),
+"/v1/marathon" => (200, json!(MarathonStatus::default())),
+"/v1/snapshot/pause" => (200, json!(RestorePauseStatus::default())),
+_ => (200, json!({"items": []})),
+};
+std::future::ready((StatusCode::from_u16(status).unwrap(), axum::Json(body)))
+});
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let addr = Some(format!("http://{}", listener.local_addr().unwrap()));
+        tokio::spawn(async move { axum::serve(listener, router).await });
+        let context = Context::offline(&Globals { addr, ..globals }).unwrap();
+        let args = StatusArgs { job: None, in_progress: false, project: ProjectFlag::default() };
+        run(args, &context).await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_part_that_cannot_be_read_fails_the_status_unless_it_is_forbidden() {
+        let text = Globals::default;
+        let parts = "/v1/alerts /v1/marathon /v1/operations /v1/volume-operations /v1/sources \
+                     /v1/backups /v1/exceptions /v1/certificates /v1/receivers /v1/pools /v1/topics \
+                     /v1/networks /v1/standing-orders /v1/images /v1/controllers/errors /v1/time \
+                     /v1/snapshot/pause /v1/zk/warnings";
+        for path in parts.split(' ') {
+            assert_eq!(exit_with(path, 500, "internal", text()).await, Exit::FAILED, "{path}");
+        }
+        for (status, code, exit) in [
+            (403, "forbidden", Exit::DONE),
+            (401, "unauthenticated", Exit::DONE),
+            (404, "unknown_route", Exit::FAILED),
+        ] {
+            assert_eq!(exit_with("/v1/alerts", status, code, text()).await, exit, "{code}");
+        }
+        let as_json = Globals { output: Format::Json, ..text() };
+        assert_eq!(exit_with("/v1/snapshot/pause", 500, "internal", as_json).await, Exit::FAILED);
+        let stale = Globals { stale: true, ..text() };
+        assert_eq!(exit_with("/v1/alerts", 503, "no_leader", stale).await, Exit::DONE);
     }
 }

@@ -275,9 +275,7 @@ async fn confirm_nodes(context: &Context) -> Result<(), Failure> {
 pub(crate) async fn left_on(node: &NodeName, context: &Context) -> Vec<VolumeRow> {
     let query = ListVolumes { node: Some(node.to_string()), ..ListVolumes::default() };
     let page = context.client.json::<VolumePage>(ApiCall::get(["volumes"]).query(&query)).await;
-    if let Some(failure) = page.as_ref().err().filter(|failure| failure.exit != Exit::NOT_FOUND) {
-        warn(&format!("can't list the volumes that were on {node}: {}", failure.message));
-    }
+    let page = context.optional(&format!("the volumes that were on {node}"), page);
     page.map(|page| page.items).unwrap_or_default()
 }
 

@@ -71,9 +71,9 @@ pub(crate) fn share(used: String, all: String) -> String {
     format!("{used}/{all}")
 }
 
-/// Formats GPUs: `2`, `0.25`. Servers of release 0.2.0 send only whole devices.
+/// Formats GPUs: `2`, `0.25`.
 pub(crate) fn gpus(r: &Resources) -> String {
-    if r.gpu_milli == 0 { r.gpu.to_string() } else { cores(r.gpu_milli) }
+    cores(r.gpu_milli)
 }
 
 /// All resources of a node or a replica in one line.

@@ -58,8 +58,8 @@ pub(super) async fn warn_of_missing_prices(name: &ProjectName, ask: &SetBudget, 
         consistency: context.consistency,
     };
     // The budget is set, also if the caller may not read costs.
-    let report: Option<CostReport> =
-        context.client.json(ApiCall::get(["costs"]).query(&query)).await.ok();
+    let report = context.client.json::<CostReport>(ApiCall::get(["costs"]).query(&query)).await;
+    let report = context.optional("the costs", report);
     if report.is_some_and(|report| !report.has_prices) {
         warn("cost counts only what steps report; set orch/prices to count resources");
     }

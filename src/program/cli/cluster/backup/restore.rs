@@ -49,7 +49,7 @@ pub(super) struct DirectAccess {
   orch backup restore data shop_db --snapshot 4f9c01ab --replace
   orch backup restore --from s3:https://HOST/BUCKET/cluster --password-file pw --dir saved
 Nothing changes until the volume is complete. Ctrl-C stops the output; the restore continues,
-see orch volume operations. Below format 5, Ctrl-C cancels it.")]
+see orch volume operations. ")]
 pub(super) struct RestoreBackupArgs {
     /// The backup
     #[arg(value_name = "NAME", required_unless_present = "from", conflicts_with = "from")]
@@ -72,7 +72,7 @@ pub(super) struct RestoreBackupArgs {
     /// Restore what can be read of a damaged snapshot; list the rest, and then exit with 1
     #[arg(long, conflicts_with = "from")]
     allow_damaged: bool,
-    /// Return once the restore has begun; below format 5, the command waits
+    /// Return once the restore has begun
     #[arg(long, short, conflicts_with = "from")]
     detach: bool,
     #[command(flatten)]

@@ -51,8 +51,7 @@ fn head_line(row: &BackupRow, context: &Context) -> String {
 /// The lines below the jobs of `orch status`.
 pub(crate) async fn overview(project: Option<String>, context: &Context) -> String {
     let mut lines = vec![String::new()];
-    // Servers of older releases don't have the route.
-    for row in fetch(project, context).await.unwrap_or_default() {
+    for row in context.optional("the backups", fetch(project, context).await).unwrap_or_default() {
         lines.push(head_line(&row, context));
         lines.extend(row.expiry_warnings.iter().map(|it| format!("  warning: {}", printable(it))));
         lines.extend(row.losses.iter().take(VOLUMES_SHOWN).map(|loss| {

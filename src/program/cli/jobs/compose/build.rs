@@ -65,13 +65,7 @@ impl<'a> Builds<'a> {
             return Ok(builds);
         }
         let call = ApiCall::get(["images", "targets"]).query(&builds.project());
-        builds.targets = match context.client.json(call).await {
-            Err(failure) if failure.exit == Exit::NOT_FOUND => {
-                let refusal = Some("the server's release can't store images".to_owned());
-                ImageTargets { refusal, ..ImageTargets::default() }
-            }
-            reply => reply?,
-        };
+        builds.targets = context.client.json(call).await?;
         let used = |is_own: bool| -> BTreeSet<String> {
             let jobs = submission.files.iter().flat_map(|file| &file.jobs);
             let jobs = jobs.filter(|job| (job.project == application.project) == is_own);

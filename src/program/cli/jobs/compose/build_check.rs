@@ -1,9 +1,9 @@
 //! `orch run --build` without a push: checks that the nodes run the images that were just built.
 //!
-//! The plan lists each node's image before anything is changed. Servers of release 0.4.0 don't, and
-//! replicas can be placed elsewhere, so the pins of the jobs are compared too once they are up; with
-//! `--detach`, once the first replica has its image. Where neither shows it, the run fails, unless
-//! the only engine of the cluster is the one that has built the image.
+//! The plan lists each node's image before anything is changed. Replicas can be placed
+//! elsewhere, so the pins of the jobs are compared too once they are up; with `--detach`, once the
+//! first replica has its image. Where neither shows it, the run fails, unless the only engine of the
+//! cluster is the one that has built the image.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -448,7 +448,7 @@ mod tests {
     }
 
     #[test]
-    fn an_older_server_is_checked_by_its_changes_and_pins() {
+    fn a_plan_without_nodes_is_checked_by_its_changes_and_pins() {
         let change =
             |field: &str, id: &str| plan("changes", json!({ "field": field, "after": id }));
         let image = built();

@@ -25,7 +25,7 @@ pub(super) enum Engines {
 impl Engines {
     pub(super) async fn find(context: &Context) -> Self {
         let nodes = context.client.list::<NodeRow>(ApiCall::get(["nodes"])).await;
-        let mut nodes = nodes.unwrap_or_default();
+        let mut nodes = context.optional("the nodes", nodes).unwrap_or_default();
         nodes.retain(|node| {
             node.runtimes.iter().any(|runtime| runtime == "docker")
                 && !matches!(node.state, NodeRowState::Lost | NodeRowState::Left)
@@ -55,7 +55,8 @@ impl Engines {
 async fn running_containers(node: &NodeRow, context: &Context) -> Vec<String> {
     let query = ListAllocations { node: Some(node.name.clone()), ..ListAllocations::default() };
     let call = ApiCall::get(["allocations"]).query(&query);
-    let mut rows = context.client.list::<AllocationRow>(call).await.unwrap_or_default();
+    let rows = context.client.list::<AllocationRow>(call).await;
+    let mut rows = context.optional("the replicas of the node", rows).unwrap_or_default();
     rows.retain(|row| row.state == AllocationState::Running);
     rows.into_iter().filter_map(|row| row.container_id).collect()
 }

@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use super::build::Builds;
 use super::build_check::check_builds;
 use super::networks::{self, ChangedNetwork};
-use super::send::check_server;
 use super::{BuiltImages, stop, store_secrets};
 use crate::client::ApiCall;
 use crate::context::Context;
@@ -43,7 +42,6 @@ pub(crate) async fn prepare(
     changed_images: &mut Vec<String>,
     context: &Context,
 ) -> Result<Prepared, Failure> {
-    check_server(application, context).await?;
     let changed = networks::changed(application, context).await?;
     if let Some(ChangedNetwork { description, .. }) = changed.first() {
         if submission.if_version.is_some() {
@@ -96,7 +94,6 @@ pub(crate) async fn prepare(
 
 /// Prints the services that [`prepare`] would stop.
 pub(crate) async fn preview(application: &Application, context: &Context) -> Result<(), Failure> {
-    check_server(application, context).await?;
     for network in networks::changed(application, context).await? {
         note(&describe(&network, "would stop"));
     }

@@ -1,18 +1,10 @@
-//! The command line's part of `--send-files`: lists mounted directories, and checks the server.
+//! The command line's part of `--send-files`: lists mounted directories.
 
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use serde_json::Value;
-
-use crate::client::ApiCall;
-use crate::context::Context;
-use crate::failure::{Exit, Failure};
 use crate::jobfile::FileListing;
-use crate::jobfile::compose::Application;
-use crate::model::directory_volume::SEND_FILES_LABEL;
-use crate::view::query::ProjectRead;
 
 /// Files and directories that are listed below one path. Internal.
 const ENTRIES_MAX: usize = 4096;
@@ -71,38 +63,6 @@ fn walk(path: &Path) -> io::Result<Vec<(String, bool)>> {
     }
     files.sort();
     Ok(files)
-}
-
-/// Refuses a server of 0.4.0 or earlier, which would show the files to viewers, and would not keep
-/// directories with their data.
-pub(super) async fn check_server(
-    application: &Application,
-    context: &Context,
-) -> Result<(), Failure> {
-    let sends = application.jobs.iter().any(|job| job.labels.contains_key(SEND_FILES_LABEL));
-    if sends && !is_later_server(application, context).await? {
-        return Err(Failure::new(
-            Exit::REFUSED,
-            "--send-files needs a server later than 0.4.0; upgrade the servers; nothing was changed",
-        ));
-    }
-    Ok(())
-}
-
-/// Whether the server is later than 0.4.0, which has no releases.
-pub(super) async fn is_later_server(
-    application: &Application,
-    context: &Context,
-) -> Result<bool, Failure> {
-    let project = Some(application.project.to_string());
-    let call = ApiCall::get(["releases"])
-        .query(&ProjectRead { project, consistency: context.consistency });
-    match context.client.json::<Value>(call).await {
-        Err(failure) if failure.is_unknown_route => Ok(false),
-        Err(failure) if failure.retryable => Err(failure),
-        // A server that refuses the route has it.
-        _ => Ok(true),
-    }
 }
 
 #[cfg(test)]

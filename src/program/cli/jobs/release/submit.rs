@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use reqwest::Method;
 use serde::de::DeserializeOwned;
 
-use super::{OLD_SERVER, explain_lost_reply};
+use super::explain_lost_reply;
 use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::{Exit, Failure};
@@ -147,11 +147,7 @@ impl Submission<'_> {
         } else if body.len() > API_BODY_BYTES_MAX || jobs + self.removes.len() > RELEASE_JOBS_MAX {
             "the files are too large for one request"
         } else {
-            match context.client.json(call.body(body, "application/json")).await {
-                Err(failure) if failure.is_unknown_route && self.atomic => OLD_SERVER,
-                Err(failure) if failure.is_unknown_route => return Ok(None),
-                reply => return reply.map(Some),
-            }
+            return context.client.json(call.body(body, "application/json")).await.map(Some);
         };
         if self.atomic {
             return Err(refuse_atomic(obstacle));

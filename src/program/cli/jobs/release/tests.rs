@@ -1,4 +1,4 @@
-//! Submissions to servers without releases, and what is said at the end of a release.
+//! How files are submitted, and what is said at the end of a release.
 
 use std::sync::Arc;
 
@@ -45,15 +45,15 @@ fn a_migration_is_sent_before_the_jobs_of_other_files_that_wait_for_it() {
     assert_eq!(jobfile::read(&both[0].text, Format::Json).unwrap().len(), 3);
 }
 
-/// Submits to a server that answers `POST /v1/releases` with a 404 of this code. Returns the paths
-/// that were requested, and the exit code.
-async fn submit(files: &[JobFile], atomic: bool, code: &'static str) -> (Vec<String>, Exit) {
+/// Submits to a server that answers `POST /v1/releases` with a 404. Returns the paths that were
+/// requested, and the exit code.
+async fn submit(files: &[JobFile]) -> (Vec<String>, Exit) {
     let paths = Arc::new(Mutex::new(Vec::new()));
     let seen = paths.clone();
     let router = Router::new().fallback(move |uri: Uri, _: String| {
         seen.lock().push(uri.path().to_owned());
         let problem =
-            json!({"type": "x", "title": "x", "status": 404, "detail": "x", "code": code});
+            json!({"type": "x", "title": "x", "status": 404, "detail": "x", "code": "unknown_route"});
         std::future::ready(match uri.path() {
             "/v1/jobs" => (StatusCode::OK, Json(json!({"jobs": []}))),
             _ => (StatusCode::NOT_FOUND, Json(problem)),
@@ -64,23 +64,25 @@ async fn submit(files: &[JobFile], atomic: bool, code: &'static str) -> (Vec<Str
     tokio::spawn(async move { axum::serve(listener, router).await });
     let project = &ProjectFlag::default();
     let pushed = &PushedDigests::new();
-    let submission =
-        Submission { files, project, removes: &[], atomic, pull: false, if_version: None, pushed };
+    let submission = Submission {
+        files,
+        project,
+        removes: &[],
+        atomic: false,
+        pull: false,
+        if_version: None,
+        pushed,
+    };
     let exit = submission.send(&context).await.map_or_else(|failure| failure.exit, |_| Exit::DONE);
     let paths = paths.lock().clone();
     (paths, exit)
 }
 
 #[tokio::test]
-async fn only_a_server_without_releases_gets_the_files_one_by_one() {
+async fn the_files_of_a_refused_release_are_not_sent_one_by_one() {
     let files = [file("a", &[("a", &[])]), file("b", &[("b", &[])])];
-    assert_eq!(submit(&files[..1], false, "unknown_route").await.0, ["/v1/jobs"]);
-    let old = submit(&files, false, "unknown_route").await;
-    assert_eq!(old.0, ["/v1/releases", "/v1/jobs", "/v1/jobs"]);
-    assert_eq!(old.1, Exit::DONE);
-    let only_release = vec!["/v1/releases".to_owned()];
-    assert_eq!(submit(&files, true, "unknown_route").await, (only_release.clone(), Exit::REFUSED));
-    assert_eq!(submit(&files, false, "not_found").await, (only_release, Exit::NOT_FOUND));
+    assert_eq!(submit(&files[..1]).await, (vec!["/v1/jobs".to_owned()], Exit::DONE));
+    assert_eq!(submit(&files).await, (vec!["/v1/releases".to_owned()], Exit::NOT_FOUND));
 }
 
 #[tokio::test]

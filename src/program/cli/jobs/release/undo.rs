@@ -4,7 +4,7 @@ use clap::Args;
 use reqwest::Method;
 
 use super::follow::{WaitDeadline, follow, note_unfinished};
-use super::{explain_lost_reply, explain_old_server, list, title};
+use super::{explain_lost_reply, list, title};
 use crate::client::ApiCall;
 use crate::confirm::{confirm, is_interactive};
 use crate::context::Context;
@@ -177,7 +177,7 @@ async fn send(
     let call = ApiCall::new(Method::POST, ["releases", number.as_str(), "undo"])
         .query(&ProjectWrite { project: Some(id.project.to_string()) })
         .json(request)?;
-    context.client.json(call).await.map_err(explain_old_server)
+    context.client.json(call).await
 }
 
 fn describe(plan: &UndoReply) -> String {

@@ -7,7 +7,6 @@ use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::follow::Follower;
 use crate::model::name::{AllocId, JobId};
-use crate::model::reason::legacy;
 use crate::observe::logs::last_lines_of;
 use crate::observe::status::output_of;
 use crate::output::format::printable;
@@ -86,10 +85,7 @@ fn print_changes(status: &RunStatus, shown: &mut BTreeMap<String, String>) {
     for step in &status.tree {
         // A pending step has nothing to say, and a delay counts down.
         let message = match step.state {
-            StepRowState::Retrying => step
-                .last_failure
-                .as_deref()
-                .unwrap_or_else(|| legacy::without_countdown(&step.message)),
+            StepRowState::Retrying => step.last_failure.as_deref().unwrap_or(&step.message),
             // A matrix has no message of its own when its cells wait for a budget.
             StepRowState::Running if step.message.is_empty() => {
                 let waiting = step.shown.iter().find(|cell| cell.state == StepRowState::Waiting);

@@ -9,15 +9,14 @@ use reqwest::Method;
 
 use super::previews::PreviewArgs;
 use super::wait::{SyncWait, SyncWaitFlags};
-use super::{SourceRef, duration_text, read, request};
+use super::{SourceRef, duration_text, request};
 use crate::context::Context;
-use crate::failure::Failure;
+use crate::failure::{Exit, Failure};
 use crate::limits::SOURCE_KEYS_BYTES_MAX;
-use crate::model::source::{SourceId, short_commit};
 use crate::model::time::Millis;
 use crate::output::warn;
 use crate::verbs::{check_new, is_found};
-use crate::view::source::{PutSource, SourceDiff, SourceRow, SourceRowState, SourceStatus};
+use crate::view::source::{PutSource, SourceRow, SourceStatus};
 
 #[derive(Debug, Args)]
 pub(super) struct PutSourceArgs {
@@ -98,7 +97,8 @@ pub(super) async fn run(args: PutSourceArgs, context: &Context) -> Result<(), Fa
     check_new(format!("source {id}"), exists, context).await?;
     let old = match context.client.json::<SourceStatus>(request(Method::GET, &id, None)).await {
         Err(failure) if failure.retryable => return Err(failure),
-        old => old.ok(),
+        Err(failure) if failure.exit == Exit::NOT_FOUND => None,
+        old => context.optional(&format!("source {id}"), old),
     };
     let row: SourceRow = context
         .client
@@ -111,39 +111,8 @@ pub(super) async fn run(args: PutSourceArgs, context: &Context) -> Result<(), Fa
             dropped.join(", ")
         ));
     }
-    // Before format 5, unchanged settings cause no poll.
-    if old.is_some() && row.state != SourceRowState::Pending && !args.wait.detach {
-        let call = read(&id, Some("diff"), context).without_timeout();
-        let diff = context.client.json::<SourceDiff>(call).await;
-        check_polled(&id, &row, body.manual, diff.map(|diff| diff.commit.id))?;
-    }
     let last_sync = old.map_or(0, |old| old.row.last_sync);
     args.wait.follow(&id, row, SyncWait::Settings { last_sync }, context).await
-}
-
-/// Refuses to report the result of another commit than the newest. A source that is meant to wait
-/// only gets a warning.
-fn check_polled(
-    id: &SourceId,
-    row: &SourceRow,
-    is_manual: bool,
-    newest: Result<String, Failure>,
-) -> Result<(), Failure> {
-    use SourceRowState::{Held, OutOfSync, Suspended};
-    let why = match newest {
-        Ok(commit) if row.target.as_ref() == Some(&commit) => return Ok(()),
-        Ok(commit) => format!(
-            "source {id} is not at the newest commit {}; servers of release 0.4.0 and older don't \
-             poll for unchanged settings",
-            short_commit(&commit)
-        ),
-        Err(failure) => format!("the newest commit of source {id} is unknown: {}", failure.message),
-    };
-    if is_manual || matches!(row.state, Held | OutOfSync | Suspended) {
-        warn(&why);
-        return Ok(());
-    }
-    Err(Failure::failed(why).hint(id.command("sync")))
 }
 
 fn dropped_flags(old: &PutSource, new: &PutSource) -> Vec<&'static str> {
@@ -192,21 +161,6 @@ mod tests {
         let signed = PutSource { signed_by: Some("key".to_owned()), ..plain.clone() };
         assert_eq!(dropped_flags(&signed, &plain), ["--signed-by"]);
         assert!(dropped_flags(&plain, &signed).is_empty());
-    }
-
-    #[test]
-    fn the_result_of_an_older_commit_is_no_success() {
-        let id = SourceId::parse_relative(&Default::default(), "shop").unwrap();
-        let check = |state: &str, newest: Result<String, Failure>| {
-            let target = Some("old".to_owned());
-            let row = SourceRow { state: state.into(), target, ..SourceRow::default() };
-            check_polled(&id, &row, false, newest)
-        };
-        assert!(check("synced", Ok("old".to_owned())).is_ok());
-        assert!(check("held", Ok("new".to_owned())).is_ok());
-        assert!(check("synced", Err(Failure::failed("timeout"))).is_err());
-        let failure = check("failed", Ok("new".to_owned())).unwrap_err();
-        assert!(failure.message.contains("newest commit new"), "{}", failure.message);
     }
 
     #[test]

@@ -53,8 +53,7 @@ pub(super) async fn list(project: Option<String>, context: &Context) -> Result<(
 
 /// The table below the jobs of `orch status`.
 pub(crate) async fn overview(project: Option<String>, context: &Context) -> String {
-    // Servers of older releases don't have the route.
-    let rows = rows(project, context).await.unwrap_or_default();
+    let rows = context.optional("the sources", rows(project, context).await).unwrap_or_default();
     section(HEADERS, rows.iter().map(|row| cells(row, &context.output)).collect(), &context.output)
 }
 

@@ -18,9 +18,9 @@ async fn topics(context: &Context, project: Option<String>) -> Result<Vec<TopicR
     context.client.list(ApiCall::get(["topics"]).query(&query)).await
 }
 
-/// Empty without topics. Older servers lack the route, and some callers the permission.
+/// Empty without topics.
 pub(crate) async fn warnings(context: &Context, project: Option<String>) -> String {
-    let rows = topics(context, project).await.unwrap_or_default();
+    let rows = context.optional("the topics", topics(context, project).await).unwrap_or_default();
     let lines = rows.iter().flat_map(|row| {
         row.warnings.iter().map(move |what| format!("topic {}/{}: {what}", row.project, row.name))
     });

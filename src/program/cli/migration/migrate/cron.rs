@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::report::{FindingIndex, line};
 use super::stored::read_file;
-use super::submission::{TranslatedJob, check_existing, is_older_server, submit_job};
+use super::submission::{TranslatedJob, check_existing, submit_job};
 use super::{is_overdue_run, to_jiff};
 use crate::context::Context;
 use crate::cron::{
@@ -239,9 +239,6 @@ fn parents_first(mut left: Vec<TranslatedJob<'_>>) -> Vec<TranslatedJob<'_>> {
 }
 
 async fn submit(mut report: CronReport, update: bool, context: &Context) -> Outcome {
-    if is_older_server(context).await {
-        report.translation.jobs.iter_mut().for_each(CronJob::translate_for_format_4);
-    }
     let jobs = report.translation.jobs.iter();
     let jobs: Vec<_> =
         jobs.map(|job| TranslatedJob { id: &job.id, file: &job.file, spec: &job.spec }).collect();

@@ -10,17 +10,13 @@ use reqwest::{Method, Url};
 
 use super::report::{AdoptionPlan, MarathonReport, MigratedJob, SubmitOutcome};
 use super::stored::{adopted_tasks, read_file};
-use super::submission::{
-    ExistingJob, TranslatedJob, check_existing, check_routes, is_older_server, submit_job,
-};
+use super::submission::{ExistingJob, TranslatedJob, check_existing, check_routes, submit_job};
 use crate::backends::needs_linux;
 use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::limits::ADOPT_TASKS_MAX;
-use crate::marathon::{
-    DefinitionKind, Definitions, Finding, Job, Options, Weight, translate, translate_for_format_4,
-};
+use crate::marathon::{DefinitionKind, Definitions, Finding, Job, Options, Weight, translate};
 use crate::model::dependency::topological_ranks;
 use crate::model::job::TaskRuntime;
 use crate::model::name::JobName;
@@ -145,11 +141,6 @@ pub(super) async fn run(
             None => "the source has no apps or pods".to_owned(),
         };
         return Err(Failure::new(Exit::NOT_FOUND, what));
-    }
-    if (args.adopt || !args.dry_run) && is_older_server(context).await {
-        for job in &mut translation.jobs {
-            translate_for_format_4(&mut job.file, &mut job.spec);
-        }
     }
     let mut adoptions = BTreeMap::new();
     if args.adopt {
@@ -488,8 +479,7 @@ async fn store_definition(job: &Job, definitions: &Definitions, context: &Contex
             .await
             .map(drop)
     };
-    // Servers of older releases don't have the route.
-    if let Some(failure) = sent.await.err().filter(|failure| failure.exit != Exit::NOT_FOUND) {
+    if let Err(failure) = sent.await {
         warn(&format!("{}: its definition was not stored: {}", job.id, failure.message));
     }
 }

@@ -51,13 +51,6 @@ pub(super) enum ExistingJob {
     Update { version: u64 },
 }
 
-/// Whether the server is of a release that lacks the keys of format 5. A project's token can't
-/// read its format, so this asks for a route that came with them.
-pub(super) async fn is_older_server(context: &Context) -> bool {
-    let call = ApiCall::new(Method::POST, ["plan", "start"]).without_key();
-    context.client.send(call).await.is_err_and(|failure| failure.is_unknown_route)
-}
-
 /// Decides about the jobs that exist, by their IDs in the source, and prints their differences.
 ///
 /// # Errors
@@ -175,11 +168,13 @@ async fn imported_under_other_names(new: &[&TranslatedJob<'_>], context: &Contex
     let mut found = Vec::new();
     let Some(project) = origins.values().next().map(|job| &job.spec.project) else { return found };
     let call = ApiCall::get(["jobs"]).parameter("project", project.as_str());
-    for row in context.client.list::<JobRow>(call).await.unwrap_or_default() {
+    let rows = context.client.list::<JobRow>(call).await;
+    for row in context.optional("the jobs of the project", rows).unwrap_or_default() {
         let Ok(name) = row.job.parse() else { continue };
         let id = JobId { project: project.clone(), name };
         if row.state != JobState::Stopped
-            && let Ok(Some(file)) = read_file(&context.client, &id, None).await
+            && let Some(Some(file)) =
+                context.optional(&format!("job {id}"), read_file(&context.client, &id, None).await)
             && let Some(job) = origin(&file).and_then(|known| origins.get(&known))
             && job.spec.id() != id
         {

@@ -59,8 +59,6 @@ impl ZooCfgFlag {
 #[derive(Debug)]
 pub(super) struct SettingsCheck {
     pub(super) report: CheckReport,
-    /// The cluster's log format; 0 if its servers don't report it.
-    pub(super) format: u32,
     /// The settings that a server of the ensemble has reported.
     pub(super) observed: Option<Settings>,
     /// The timeout of the sessions that the probes could not close.
@@ -84,10 +82,10 @@ pub(super) async fn check(
     context: &Context,
 ) -> Result<SettingsCheck, Failure> {
     let name = migration.map(|row| row.name.as_str());
-    let ours: ZkServers = fetch_or_default(ApiCall::get(["zk", "servers"]), context).await?;
+    let ours: ZkServers = context.client.json(ApiCall::get(["zk", "servers"])).await?;
     let mut source = ZkSource::default();
     if let Some(name) = name {
-        source = fetch_or_default(ApiCall::get(["zk", "imports", name, "source"]), context).await?;
+        source = context.client.json(ApiCall::get(["zk", "imports", name, "source"])).await?;
     }
     file.iter().for_each(|file| warn_of_other_ports(file, ports));
     // A file that lacks a key does not make a known loss disappear.
@@ -126,7 +124,6 @@ pub(super) async fn check(
     let facts = CheckInput { ports, survey: &survey, source: &source, servers: &ours.servers };
     Ok(SettingsCheck {
         report: CheckReport::of(&facts),
-        format: ours.format,
         observed,
         left_open: survey.left_open,
         unknown,
@@ -139,16 +136,5 @@ fn warn_of_other_ports(file: &Settings, ports: &[String]) {
     if !ports.is_empty() && !ports.iter().any(|one| one.ends_with(&format!(":{port}"))) {
         let ports = ports.join(",");
         warn(&format!("--zoo-cfg has clientPort={port}; check that it is the file of {ports}"));
-    }
-}
-
-/// The response, or an empty one from a server of an older release, which lacks the route.
-async fn fetch_or_default<T>(call: ApiCall, context: &Context) -> Result<T, Failure>
-where
-    T: serde::de::DeserializeOwned + Default,
-{
-    match context.client.json(call).await {
-        Err(failure) if failure.exit == Exit::NOT_FOUND => Ok(T::default()),
-        other => other,
     }
 }

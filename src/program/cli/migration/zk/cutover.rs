@@ -44,9 +44,6 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(60);
 /// The bounds of the default of `--reconnect-wait`.
 const RECONNECT_WAIT: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(30));
-/// The format of `Rule::ZkImportOrigin`, which `--session-grace` needs. The command line does not
-/// build on `state`.
-const GRACE_FORMAT: u32 = 3;
 
 /// Flags of `orch zk migrate cutover`.
 #[derive(Debug, Args)]
@@ -103,7 +100,7 @@ struct CutoverReport {
     /// until an endpoint here accepted a session. None if no endpoint accepted one from this
     /// machine.
     without_server_ms: Option<u64>,
-    /// Which of the sessions have reconnected; none until all servers run this release.
+    /// Which of the sessions have reconnected.
     clients: Option<ZkClients>,
 }
 
@@ -238,10 +235,6 @@ impl CutoverAttempt<'_> {
             summary.push(("accepted", args.accept_loss.join(", ")));
         }
         note(lines(&summary).trim_end());
-        if args.session_grace.is_some() && checked.format < GRACE_FORMAT {
-            let why = "--session-grace needs this release on all servers; nothing was changed";
-            return Err(Failure::new(Exit::REFUSED, why).hint("orch help upgrade"));
-        }
         let mut ports = self.check_open_ports(&watched, &row, args.force).await?;
         // Their short timeout would be the cutover's, and no client would reconnect them.
         let what = "the ensemble to expire the sessions of the check";

@@ -146,9 +146,7 @@ struct MigrationStatus {
 }
 
 impl MigrationStatus {
-    async fn of(mut row: ZkImportRow, context: &Context) -> Result<Self, Failure> {
-        // Servers of release 0.1.0 don't say it.
-        row.heard_ms_ago.get_or_insert(context.clock.now().since(row.heard_at.0).0);
+    async fn of(row: ZkImportRow, context: &Context) -> Result<Self, Failure> {
         let check = if is_before_cutover(&row) {
             Some(check::check(Some(&row), &check::client_ports(&row), None, context).await?.report)
         } else {
@@ -264,8 +262,11 @@ async fn start(
     }
     let checked = check::check(Some(&row), &check::client_ports(&row), file, context).await?;
     if let Some(settings) = checked.observed {
-        // Only for a cutover that finds the ports closed; older servers refuse it.
-        let _ = feed.step(&ZkStep::SourceSettings { settings, observed: true }).await;
+        // Only for a cutover that finds the ports closed.
+        let step = ZkStep::SourceSettings { settings, observed: true };
+        if let Err(why) = feed.step(&step).await {
+            warn(&format!("the ensemble's settings are not kept with {name}: {why}"));
+        }
     }
     let started = StartedMigration { row, check: checked.report };
     context.output.value(&started, || {

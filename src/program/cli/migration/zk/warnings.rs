@@ -13,8 +13,8 @@ pub(crate) async fn warn_of_clients(context: &Context) {
     if !context.output.is_text() {
         return;
     }
-    // Servers of older releases don't have the route.
     let page = context.client.json::<Page<ZkWarning>>(ApiCall::get(["zk", "warnings"])).await;
+    let page = context.optional("the warnings about ZooKeeper", page);
     for one in page.into_iter().flat_map(|page| page.items) {
         warn(&format!("{}; {}: {}", one.sentence, one.next_step.why, one.next_step.command));
     }
@@ -25,10 +25,10 @@ pub(crate) async fn warn_of_clients(context: &Context) {
 pub(crate) async fn warn_of_restore(saved: Option<&SavedZkSummary>, context: &Context) {
     let client = context.client.quietly();
     let now = client.json::<ZkSummary>(ApiCall::get(["zk", "summary"])).await;
-    // The restore itself fails for the same reason, and reports it.
-    let Ok(now) = now else { return };
+    let Some(now) = context.optional("the summary of ZooKeeper's tree", now) else { return };
     let imports = client.list::<ZkImportRow>(ApiCall::get(["zk", "imports"])).await;
-    let has_migration = imports.is_ok_and(|imports| imports.iter().any(|row| row.live));
+    let imports = context.optional("the migrations of ZooKeeper", imports);
+    let has_migration = imports.is_some_and(|imports| imports.iter().any(|row| row.live));
     for warning in consequences(saved, &now, has_migration) {
         warn(&warning);
     }

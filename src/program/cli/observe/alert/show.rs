@@ -43,9 +43,9 @@ pub(crate) async fn print_firing(
     if !output.is_text() {
         return Ok(());
     }
-    // Servers of older releases don't have the route, and the caller may lack the permission.
-    let mut rows: Vec<AlertRow> =
-        context.client.list(list("alerts", project, None, context)).await.unwrap_or_default();
+    let mut rows: Vec<AlertRow> = context
+        .optional("the alerts", context.client.list(list("alerts", project, None, context)).await)
+        .unwrap_or_default();
     rows.retain(|row| {
         row.firing_since.is_some()
             && (job.is_none() || row.labels.get(JOB_LABEL).map(String::as_str) == job)

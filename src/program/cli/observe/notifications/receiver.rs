@@ -227,7 +227,7 @@ fn print_warnings(row: &ReceiverRow) {
 /// not list them.
 pub(crate) async fn warnings(context: &Context) -> String {
     let mut text = String::new();
-    for row in list(None, context).await.unwrap_or_default() {
+    for row in context.optional("the receivers", list(None, context).await).unwrap_or_default() {
         for warning in &row.warnings {
             text.push_str(&format!("\nwarning: receiver {}: {}", row.name, printable(warning)));
         }

@@ -66,10 +66,7 @@ pub(super) async fn run(args: UseArgs, context: &Context) -> Result<(), Failure>
     let call = |dry_run: bool| {
         let node = volume.node.clone();
         let request = UseVolume { node, process: volume.process, allow_empty, lost_move, dry_run };
-        ApiCall::new(Method::POST, ["volumes", &volume.name, "use"])
-            .query(&query)
-            .hint("orch server ls; servers of release 0.4.0 can't choose a copy")
-            .json(&request)
+        ApiCall::new(Method::POST, ["volumes", &volume.name, "use"]).query(&query).json(&request)
     };
     let mut shown = Vec::new();
     if !args.dry_run && !args.yes && is_interactive(context) {

@@ -46,14 +46,13 @@ pub(super) struct OperationsArgs {
 
 async fn fetch(project: Option<String>, context: &Context) -> Result<Vec<OperationRow>, Failure> {
     let call = ApiCall::get(["volume-operations"]).query(&MoveProject { project });
-    let call = call.hint("orch server ls; operations need servers later than 0.4.0");
     Ok(context.client.json::<Page<_>>(call).await?.items)
 }
 
-/// Whether a request may ask for `detach`. Servers up to 0.4.0 refuse that parameter, and a token
-/// may be allowed to change volumes, and not to read their operations.
+/// Whether a request may ask for `detach`. A token may be allowed to change volumes, and not to
+/// read their operations.
 pub(crate) async fn can_follow(project: Option<String>, context: &Context) -> bool {
-    fetch(project, context).await.is_ok()
+    context.optional("the operations on volumes", fetch(project, context).await).is_some()
 }
 
 pub(super) async fn run(args: OperationsArgs, context: &Context) -> Outcome {
@@ -111,8 +110,9 @@ fn is_incomplete(row: &OperationRow) -> bool {
 
 /// The lines of `orch status` for volumes whose last operation has left out paths.
 pub(crate) async fn incomplete_warnings(project: Option<String>, context: &Context) -> String {
-    // Servers of older releases don't have the route.
-    let mut rows = fetch(project, context).await.unwrap_or_default();
+    let mut rows = context
+        .optional("the operations on volumes", fetch(project, context).await)
+        .unwrap_or_default();
     // A record stays until the next operation starts, which may be never.
     let is_recent = |row: &OperationRow| context.output.now < row.started_at.0 + WARNING_TIME;
     rows.retain(|row| row.status == OperationState::Done && is_recent(row));
@@ -319,8 +319,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_server_without_operations_is_not_asked_to_detach() {
-        let context = server(vec![problem(StatusCode::NOT_FOUND), page("done", &[])]).await;
+    async fn a_caller_that_cannot_read_operations_does_not_detach() {
+        let context = server(vec![problem(StatusCode::FORBIDDEN), page("done", &[])]).await;
         assert!(!can_follow(None, &context).await);
         assert!(can_follow(None, &context).await);
     }

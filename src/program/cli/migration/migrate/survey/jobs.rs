@@ -178,9 +178,7 @@ impl JobChecker<'_> {
         let plan = match start_plan(self.client?, file).await {
             Ok(plan) => plan,
             Err(failure) => {
-                let why =
-                    if failure.is_unknown_route { "upgrade the servers" } else { &failure.message };
-                item.raise(Unknown, format!("can't check whether a node can run it: {why}"));
+                item.raise(Unknown, format!("can't check whether a node can run it: {failure}"));
                 return None;
             }
         };

@@ -65,24 +65,19 @@ impl CheckInput<'_> {
     /// The servers of both sides that can't be compared, and why.
     fn others(&self) -> impl Iterator<Item = SettingFinding> {
         let without = self.servers.iter().filter(|server| server.settings.is_none());
-        let each = without.map(|ZkServer { name, reachable, has_endpoint, .. }| {
-            match (reachable, has_endpoint) {
-                (false, _) => (SettingVerdict::Unchecked, format!("{name} does not answer")),
-                (_, true) => (
-                    SettingVerdict::Unchecked,
-                    format!("{name} does not report its settings; upgrade it"),
-                ),
-                (_, false) => (
+        let each = without.map(|ZkServer { name, reachable, .. }| {
+            if *reachable {
+                (
                     SettingVerdict::Differs,
                     format!("{name} has no ZooKeeper endpoint; give it --zk-addr"),
-                ),
+                )
+            } else {
+                (SettingVerdict::Unchecked, format!("{name} does not answer"))
             }
         });
-        let older = "orch's servers don't report their settings; upgrade them".to_owned();
-        let all = each.chain(self.servers.is_empty().then_some((SettingVerdict::Unchecked, older)));
         let of_ensemble =
             self.survey.failures.iter().map(|why| (SettingVerdict::Unchecked, why.clone()));
-        all.chain(of_ensemble).map(|(verdict, message)| SettingFinding {
+        each.chain(of_ensemble).map(|(verdict, message)| SettingFinding {
             setting: "servers",
             verdict,
             message,
@@ -154,8 +149,7 @@ impl CheckReport {
         let mut servers: Vec<_> = known.collect();
         // The defaults show which flags an endpoint needs, but not whether an unknown one has them.
         let is_assumed = servers.is_empty();
-        let may_have_them =
-            facts.servers.is_empty() || facts.servers.iter().any(|one| one.has_endpoint);
+        let may_have_them = facts.servers.iter().any(|one| one.has_endpoint);
         servers.extend(is_assumed.then_some(("", &defaults)));
         let mut findings: Vec<SettingFinding> =
             RULES.iter().filter_map(|rule| apply(rule, &versions, &servers)).collect();

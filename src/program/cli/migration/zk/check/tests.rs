@@ -240,14 +240,12 @@ fn every_server_counts_on_both_sides() {
 
 #[test]
 fn servers_without_settings_get_the_flags_and_no_verdict() {
-    let mut older = Scenario::new("skipACL=true");
-    older.servers.iter_mut().for_each(|server| server.settings = None);
-    assert!(
-        older.with(SettingVerdict::Ok).is_empty() && older.with(SettingVerdict::Loss).is_empty()
-    );
-    assert_eq!(older.report().optional_flags, ["--zk-skip-acl"]);
-    older.servers.iter_mut().for_each(|server| server.has_endpoint = false);
-    assert_eq!(older.report().flags, ["--zk-skip-acl"]);
+    let mut bare = Scenario::new("skipACL=true");
+    for server in &mut bare.servers {
+        (server.settings, server.has_endpoint) = (None, false);
+    }
+    assert!(bare.with(SettingVerdict::Ok).is_empty() && bare.with(SettingVerdict::Loss).is_empty());
+    assert_eq!(bare.report().flags, ["--zk-skip-acl"]);
 }
 
 #[test]
