@@ -57,8 +57,8 @@ impl Context {
         })
     }
 
-    /// The result of a read without which the command continues. Only a missing permission is passed
-    /// over in silence, since a token need not see everything.
+    /// The result of a read without which the command continues. Only a missing permission is
+    /// passed over in silence, since a token need not see everything.
     pub(super) fn optional<T>(&self, what: &str, read: Result<T, Failure>) -> Option<T> {
         match read {
             Ok(value) => return Some(value),
@@ -75,8 +75,8 @@ impl Context {
         None
     }
 
-    /// The exit code of a command whose purpose is to report: it fails if a part is missing. A command
-    /// that has made a change does not, since a script would take the change for failed.
+    /// The exit code of a command whose purpose is to report: it fails if a part is missing. A
+    /// command that has made a change does not, since a script would take it for failed.
     pub(super) fn report_exit(&self) -> Exit {
         if self.is_incomplete.load(Ordering::Relaxed) { Exit::FAILED } else { Exit::DONE }
     }

@@ -122,6 +122,16 @@ fn a_token_comes_as_bearer_or_basic_and_has_its_role_and_project() {
     let plan = trusted.put("/v2/apps/path", &without).ok().value()["deploymentId"].clone();
     let back = developer.delete(&format!("/v2/deployments/{}", plan.as_str().unwrap()));
     assert!(back.status == 403 && back.text().contains("host-path:job"), "{}", back.text());
+
+    // A parameter of Docker needs the permission of its key.
+    let docker = json!({ "image": "a", "network": "BRIDGE", "parameters": [{ "key": "pid", "value": "host" }] });
+    let app = sleeper("/pid", json!({ "instances": 0, "container": { "docker": docker } }));
+    let refused = developer.post("/v2/apps", &app);
+    assert!(
+        refused.status == 403 && refused.text().contains("privileged:job"),
+        "{}",
+        refused.text()
+    );
 }
 
 #[test]

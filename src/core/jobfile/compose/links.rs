@@ -56,7 +56,8 @@ pub(super) fn read(
                 |message: String| report.add(list.at, &format!("services.{name}.links"), message);
             if !order.contains_key(target) {
                 refuse(format!(
-                    "{target} is not an active service; add it, enable its profile, or remove the link"
+                    "{target} is not an active service; add it, enable its profile, or remove \
+                     the link"
                 ));
             } else if services.iter().any(|one| one.key == target && has_no_replicas(one)) {
                 notes.add(name, format!("the link to {target} gives no order: it has no replicas"));

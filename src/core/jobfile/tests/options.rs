@@ -367,8 +367,7 @@ impl FileLoader for Here {
 fn an_env_file_is_read_where_the_job_file_is() {
     let here = |keys: &str| {
         let text = format!("job: a\nimage: b\n{keys}\n");
-        read_with_warnings(Some(Box::new(Here)), &text, Format::Yaml, &ProjectName::default())
-            .map(|(jobs, _)| jobs)
+        read_with_loader(Some(Box::new(Here)), &text, Format::Yaml, &ProjectName::default())
     };
     let environment = |keys: &str| here(keys).unwrap().remove(0).tasks.remove(0).environment;
     let found = environment("env_file: app.env\nenvironment: { C: own }");

@@ -154,7 +154,7 @@ pub fn backfill(job: &JobSpec, translated: &JobSpec, form: &AppDocument) -> JobS
     job
 }
 
-/// A warning for each parameter of Docker that the `translated` definition has, and its `job` lacks.
+/// A warning for each parameter of Docker that `translated` has, and the `job` lacks.
 /// A change of something else does not add them: they can need a permission, and a volume's driver
 /// would replace the data that the job has written.
 pub fn unapplied_parameters(job: &JobSpec, translated: &JobSpec) -> Vec<String> {

@@ -246,14 +246,14 @@ fn an_app_without_its_data_or_isolation_is_refused_unless_it_is_stored_so() {
 
 #[test]
 fn an_imported_parameter_can_be_kept_and_removed() {
-    let app = with_parameter("pid", "host");
+    let app = with_parameter("log-driver", "syslog");
     let imported = crate::translate(&crate::definitions(app.clone()), &Default::default());
     let imported = &imported.jobs[0].spec;
     let old = accepted(&sent(app.clone(), None), Some(imported)).spec;
     for (change, is_kept) in [(app, true), (with_parameter("init", "true"), false)] {
         let form = sent(change, None);
         let merged = merge(imported, &old, &accepted(&form, Some(imported)).spec, &form).unwrap();
-        assert_eq!(merged.tasks[0].options.host_pid, is_kept);
+        assert_eq!(merged.tasks[0].options.logging.is_some(), is_kept);
     }
 }
 

@@ -36,8 +36,8 @@ const HASH_TIMEOUT: Duration = Duration::from_secs(120);
 /// Flags of `orch server upgrade`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
-  orch server upgrade --from orch-VERSION-linux-x86_64.tar.gz
-  orch server upgrade --from orch-VERSION-linux-x86_64.tar.gz --from orch-VERSION-linux-aarch64.tar.gz
+  orch server upgrade --from orch-linux-x86_64.tar.gz
+  orch server upgrade --from orch-linux-x86_64.tar.gz --from orch-linux-aarch64.tar.gz
   orch server upgrade --from https://files.example/orch.tar.gz --timeout 5m
 
 Save a snapshot first: see orch help upgrade.")]

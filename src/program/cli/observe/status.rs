@@ -567,8 +567,7 @@ mod tests {
         );
     }
 
-    /// The exit code of `orch status` if one route answers with an error, and all others have nothing to
-    /// report.
+    /// The exit code of `orch status` if one route fails, and all others have nothing to report.
     async fn exit_with(
         path: &'static str,
         status: u16,
@@ -599,9 +598,9 @@ std::future::ready((StatusCode::from_u16(status).unwrap(), axum::Json(body)))
     async fn a_part_that_cannot_be_read_fails_the_status_unless_it_is_forbidden() {
         let text = Globals::default;
         let parts = "/v1/alerts /v1/marathon /v1/operations /v1/volume-operations /v1/sources \
-                     /v1/backups /v1/exceptions /v1/certificates /v1/receivers /v1/pools /v1/topics \
-                     /v1/networks /v1/standing-orders /v1/images /v1/controllers/errors /v1/time \
-                     /v1/snapshot/pause /v1/zk/warnings";
+                     /v1/backups /v1/exceptions /v1/certificates /v1/receivers /v1/pools \
+                     /v1/topics /v1/networks /v1/standing-orders /v1/images \
+                     /v1/controllers/errors /v1/time /v1/snapshot/pause /v1/zk/warnings";
         for path in parts.split(' ') {
             assert_eq!(exit_with(path, 500, "internal", text()).await, Exit::FAILED, "{path}");
         }

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::limits::{COMPOSE_EXTENDS_MAX, COMPOSE_FILES_MAX};
-use crate::{Format, read_with_warnings};
+use crate::{Format, read_with_loader};
 
 const EXCEEDED: &str = "repeat more than 16Mi of text together";
 const SERVICE: &str = "services: { a: { image: b } }\n";
@@ -43,7 +43,7 @@ fn every_kind_of_expansion_is_refused_beyond_the_budget() {
     let large = "x".repeat(500_000);
     let base = format!("services: {{ base: {{ image: b, x-a: {large} }} }}");
     let options = format!("{{ driver_opts: {{ o: {large} }} }}");
-    let links = format!("links: [{}]", each(10_000, |i| format!("'s0:n{i}', ")));
+    let links = format!("links: [{}]", each(10_000, |i| format!("'db:n{i}', ")));
     let networks = each(60, |i| format!("n{i}: {{}}, "));
     let scoped = |i| format!("- {{ path: i.yaml, project_directory: d{i} }}\n");
     let cases = [
@@ -95,8 +95,8 @@ fn every_kind_of_expansion_is_refused_beyond_the_budget() {
         (
             "links in networks",
             format!(
-                "networks: &n {{ {networks} }}\n{}",
-                services(1, &format!("{links}, networks: *n"))
+                "networks: &n {{ {networks} }}\n{}  db: {{ image: b, networks: *n }}\n",
+                services(1, &links)
             ),
             Vec::new(),
         ),
@@ -115,9 +115,8 @@ fn the_problem_names_the_line_and_nothing_that_follows_from_it() {
     assert!(problems.len() == 1 && problems[0].starts_with(".env: line 8: "), "{problems:?}");
     let here = Here(file("e", growing(11)).into_iter().collect());
     let job = "job: a\nimage: b\nenv_file: e\n";
-    let problems = read_with_warnings(Some(Box::new(here)), job, Format::Yaml, &Default::default())
-        .map(|(jobs, _)| jobs)
-        .unwrap_err();
+    let problems =
+        read_with_loader(Some(Box::new(here)), job, Format::Yaml, &Default::default()).unwrap_err();
     assert!(problems.len() == 1 && problems[0].message.starts_with("e, line 8: "), "{problems:?}");
 }
 

@@ -2,8 +2,8 @@
 //!
 //! The plan lists each node's image before anything is changed. Replicas can be placed
 //! elsewhere, so the pins of the jobs are compared too once they are up; with `--detach`, once the
-//! first replica has its image. Where neither shows it, the run fails, unless the only engine of the
-//! cluster is the one that has built the image.
+//! first replica has its image. Where neither shows it, the run fails, unless the only engine of
+//! the cluster is the one that has built the image.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -2,8 +2,8 @@
 //!
 //! A file of this machine must not be a directory there, so its mount is guarded by `bind.file`,
 //! which restarts nothing. A new mount also gets the path itself as its `create_host_path`, so that
-//! nothing is created. Unlike a mount without that key, a writable one still keeps its replica on its
-//! node.
+//! nothing is created. Unlike a mount without that key, a writable one still keeps its replica on
+//! its node.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -53,7 +53,7 @@ async fn submit(files: &[JobFile]) -> (Vec<String>, Exit) {
     let router = Router::new().fallback(move |uri: Uri, _: String| {
         seen.lock().push(uri.path().to_owned());
         let problem =
-            json!({"type": "x", "title": "x", "status": 404, "detail": "x", "code": "unknown_route"});
+            json!({"type": "x", "title": "x", "status": 404, "detail": "x", "code": "not_found"});
         std::future::ready(match uri.path() {
             "/v1/jobs" => (StatusCode::OK, Json(json!({"jobs": []}))),
             _ => (StatusCode::NOT_FOUND, Json(problem)),
