@@ -75,6 +75,14 @@ impl Context {
         None
     }
 
+    /// Like [`Self::optional`], for something that need not exist.
+    pub(super) fn optional_if_found<T>(&self, what: &str, read: Result<T, Failure>) -> Option<T> {
+        match read {
+            Err(failure) if failure.exit == Exit::NOT_FOUND => None,
+            read => self.optional(what, read),
+        }
+    }
+
     /// The exit code of a command whose purpose is to report: it fails if a part is missing. A
     /// command that has made a change does not, since a script would take it for failed.
     pub(super) fn report_exit(&self) -> Exit {

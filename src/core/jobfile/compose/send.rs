@@ -159,7 +159,7 @@ impl LocalMount<'_> {
         let absolute = service.model.absolute(path);
         volume.remove("type");
         let containing = directories.containing(&absolute);
-        extension::write_mount(service.name, &mut volume, containing.is_some(), notes);
+        extension::write_mount(item, &mut volume, containing.is_some(), report);
         if let Some((name, subpath)) = containing {
             let what = if subpath.is_empty() {
                 "kept in a named volume of the project"

@@ -16,7 +16,7 @@ use crate::client::{ApiCall, read_json};
 use crate::context::Context;
 use crate::env::root_cause;
 use crate::failure::{Exit, Failure, Outcome};
-use crate::jobs::value_changes::{ValueWaitFlags, describe};
+use crate::jobs::value_changes::{ValueWaitFlags, describe, send_removal};
 use crate::limits::VARIABLE_VALUE_BYTES_MAX;
 use crate::model::variable::VariablePath;
 use crate::output::format::{age, bytes, job_name};
@@ -184,7 +184,7 @@ pub(crate) async fn run(args: VarArgs, context: &Context) -> Outcome {
         VarVerb::Rm { path, if_index, layer, wait } => {
             let query = WriteVariable { if_index, ..write_query(&layer, context)? };
             let call = ApiCall::new(Method::DELETE, route(&path)).query(&query).hint(HINT);
-            let deployments = value_changes::send_removal(call, context).await?;
+            let deployments = send_removal(call, context).await?;
             let mut removed = json!({ "removed": path });
             if !deployments.is_empty() {
                 removed["deployments"] = json!(deployments);

@@ -256,7 +256,7 @@ async fn status(which: &DeploymentSelector, wait: bool, context: &Context) -> Ou
         // After a failed check, the job's newest deployment is the revert, which has no figures.
         let failed = match &row.reverts {
             Some(id) => context
-                .optional(&format!("deployment {id}"), read(id, context).await)
+                .optional_if_found(&format!("deployment {id}"), read(id, context).await)
                 .filter(|failed| failed.steps.is_some()),
             None => None,
         };

@@ -68,7 +68,7 @@ enum ImageVerb {
 }
 
 pub(crate) async fn run(args: ImageArgs, context: &Context) -> Outcome {
-    let result = match args.verb {
+    match args.verb {
         ImageVerb::Push { name, file, project } => {
             push_image(&name, file.as_deref(), &project, context).await
         }
@@ -76,8 +76,8 @@ pub(crate) async fn run(args: ImageArgs, context: &Context) -> Outcome {
         ImageVerb::Rm { name, force, project } => {
             remove(RemoveImage { project: project.name(), name, force }, context).await
         }
-    };
-    result.map(|()| Exit::DONE)
+    }?;
+    Ok(Exit::DONE)
 }
 
 async fn push_image(

@@ -29,9 +29,8 @@ impl JobNodes {
         let rows =
             context.client.list::<AllocationRow>(ApiCall::get(["allocations"]).query(&query));
         let mut nodes = BTreeMap::new();
-        for row in
-            context.optional(&format!("the replicas of {id}"), rows.await).unwrap_or_default()
-        {
+        let rows = context.optional_if_found(&format!("the replicas of {id}"), rows.await);
+        for row in rows.unwrap_or_default() {
             let has_ended = matches!(
                 row.state,
                 AllocationState::Stopped | AllocationState::Complete | AllocationState::Failed

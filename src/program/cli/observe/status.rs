@@ -494,16 +494,18 @@ fn describe_exit(code: i32) -> String {
 
 #[cfg(test)]
 mod tests {
+    use axum::http::StatusCode;
+    use serde_json::json;
+
     use super::*;
     use crate::command::Globals;
     use crate::failure::Exit;
     use crate::output::Format;
     use crate::view::restore_pause::RestorePauseStatus;
-    use axum::http::StatusCode;
 
     #[test]
     fn it_says_in_words_why_a_job_is_not_running() {
-        let status: JobStatus = serde_json::from_value(serde_json::json!({
+        let status: JobStatus = serde_json::from_value(json!({
             "project": "shop", "job": "web", "version": 3, "type": "service", "state": "degraded",
             "desired": 3, "running": 1, "healthy": 1, "up_to_date": 1, "failing": 1, "priority": 50,
             "message": "2 of 3 replicas are not up",

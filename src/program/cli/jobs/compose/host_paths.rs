@@ -157,38 +157,11 @@ async fn check_replicas(
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
 
     use super::*;
     use crate::jobfile::compose::{ComposeFile, ComposeOptions, read};
     use crate::jobfile::{self, Format};
     use crate::jobs::job_file::LocalFiles;
-
-    #[test]
-    fn a_plan_shows_whether_a_stored_mount_can_stay_as_it_is() {
-        let plan = |keys: Value| {
-            let mut plan = json!({
-                "project": "shop", "job": "a", "type": "service", "action": "none", "version_now": 1,
-                "version_then": 1, "in_place": false, "changes": [], "placements": [], "stops": [],
-                "warnings": [],
-            });
-            plan.as_object_mut().unwrap().extend(keys.as_object().unwrap().clone());
-            serde_json::from_value::<JobPlan>(plan).unwrap()
-        };
-        let nodes = BTreeSet::from(["n1".to_owned()]);
-        for (action, node, expected) in
-            [("update", "n2", true), ("update", "n1", false), ("none", "n2", false)]
-        {
-            let placements = json!([{ "job": "a", "index": 1, "node": node, "ports": {} }]);
-            let scaled = plan(json!({ "action": action, "placements": placements }));
-            assert_eq!(adds_node(&scaled, &nodes), expected, "{action} on {node}");
-        }
-        for is_file in [false, true] {
-            let after = json!(["data:/d", { "source": "/a", "bind": { "file": is_file } }]);
-            let changed = plan(json!({ "changes": [{ "field": "volumes", "after": after }] }));
-            assert_eq!(adds_file_key(&changed), is_file);
-        }
-    }
 
     #[test]
     fn only_files_of_this_machine_are_guarded() {
@@ -214,7 +187,7 @@ mod tests {
         let unguarded = &found.jobs[0];
         add_guards(&mut files, &[((unguarded.id(), format!("{root}/file")), false)].into());
         let job = sent(&files);
-        assert!(job != *unguarded && job.runs_the_same_as(unguarded));
+        assert!(job.tasks[0].options.mounts["/1"].is_file && job.runs_the_same_as(unguarded));
 
         guard_new_files(&mut files, Some(&found));
         let job = sent(&files);

@@ -11,7 +11,7 @@ use super::previews::PreviewArgs;
 use super::wait::{SyncWait, SyncWaitFlags};
 use super::{SourceRef, duration_text, request};
 use crate::context::Context;
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::limits::SOURCE_KEYS_BYTES_MAX;
 use crate::model::time::Millis;
 use crate::output::warn;
@@ -97,8 +97,7 @@ pub(super) async fn run(args: PutSourceArgs, context: &Context) -> Result<(), Fa
     check_new(format!("source {id}"), exists, context).await?;
     let old = match context.client.json::<SourceStatus>(request(Method::GET, &id, None)).await {
         Err(failure) if failure.retryable => return Err(failure),
-        Err(failure) if failure.exit == Exit::NOT_FOUND => None,
-        old => context.optional(&format!("source {id}"), old),
+        old => context.optional_if_found(&format!("source {id}"), old),
     };
     let row: SourceRow = context
         .client

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use super::show::rows;
 use crate::context::Context;
-use crate::failure::Exit;
 use crate::model::name::JobId;
 use crate::observe::status::fetch;
 use crate::output::warn;
@@ -45,17 +44,19 @@ impl ManualChange {
                 let projects: BTreeSet<_> = jobs.iter().map(|job| job.project.clone()).collect();
                 for project in projects {
                     let sources = rows(Some(project.to_string()), &context).await;
-                    if context.optional("the sources", sources).unwrap_or_default().is_empty() {
+                    if context
+                        .optional_if_found("the sources", sources)
+                        .unwrap_or_default()
+                        .is_empty()
+                    {
                         jobs.retain(|job| job.project != project);
                     }
                 }
             }
             for id in &jobs {
                 let job = fetch(id, &context).await;
-                if job.as_ref().is_err_and(|failure| failure.exit == Exit::NOT_FOUND) {
-                    continue;
-                }
-                if let Some(job) = context.optional(&format!("the source of job {id}"), job)
+                if let Some(job) =
+                    context.optional_if_found(&format!("the source of job {id}"), job)
                     && let Some(source) = &job.source
                     && self.is_drift(&job)
                 {

@@ -169,7 +169,7 @@ async fn imported_under_other_names(new: &[&TranslatedJob<'_>], context: &Contex
     let Some(project) = origins.values().next().map(|job| &job.spec.project) else { return found };
     let call = ApiCall::get(["jobs"]).parameter("project", project.as_str());
     let rows = context.client.list::<JobRow>(call).await;
-    for row in context.optional("the jobs of the project", rows).unwrap_or_default() {
+    for row in context.optional_if_found("the jobs of the project", rows).unwrap_or_default() {
         let Ok(name) = row.job.parse() else { continue };
         let id = JobId { project: project.clone(), name };
         if row.state != JobState::Stopped

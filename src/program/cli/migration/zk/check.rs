@@ -25,7 +25,7 @@ use super::ports::to_watch;
 use crate::client::ApiCall;
 use crate::client::connection::read_bounded;
 use crate::context::Context;
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::output::warn;
 use crate::view::zk::{ZkImportRow, ZkStep};
 use crate::view::zk_settings::{ZkServers, ZkSettings, ZkSource};
