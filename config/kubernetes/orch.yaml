@@ -10,7 +10,7 @@ metadata:
     app.kubernetes.io/name: orch
     app.kubernetes.io/instance: "orch"
     app.kubernetes.io/component: proxy
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   maxUnavailable: 25%
   selector:
@@ -29,7 +29,7 @@ metadata:
     app.kubernetes.io/name: orch
     app.kubernetes.io/instance: "orch"
     app.kubernetes.io/component: server
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   maxUnavailable: 1
   selector:
@@ -48,7 +48,7 @@ metadata:
     app.kubernetes.io/name: orch
     app.kubernetes.io/instance: "orch"
     app.kubernetes.io/component: worker
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   maxUnavailable: 25%
   selector:
@@ -67,7 +67,7 @@ metadata:
     app.kubernetes.io/name: orch
     app.kubernetes.io/instance: "orch"
     app.kubernetes.io/component: proxy
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   type: ClusterIP
   selector:
@@ -88,7 +88,7 @@ metadata:
     app.kubernetes.io/name: orch
     app.kubernetes.io/instance: "orch"
     app.kubernetes.io/component: server
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -110,7 +110,7 @@ metadata:
     app.kubernetes.io/name: orch
     app.kubernetes.io/instance: "orch"
     app.kubernetes.io/component: api
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   type: ClusterIP
   selector:
@@ -130,7 +130,7 @@ metadata:
     app.kubernetes.io/name: orch
     app.kubernetes.io/instance: "orch"
     app.kubernetes.io/component: proxy
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   strategy:
     rollingUpdate: { maxUnavailable: 0, maxSurge: 25% }
@@ -163,7 +163,7 @@ spec:
           valueFrom:
             fieldRef:
               fieldPath: metadata.name
-        image: orch:0.5.0
+        image: orch:0.6.0
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:
@@ -267,7 +267,7 @@ metadata:
     app.kubernetes.io/name: orch
     app.kubernetes.io/instance: "orch"
     app.kubernetes.io/component: worker
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   strategy:
     rollingUpdate: { maxUnavailable: 0, maxSurge: 25% }
@@ -308,7 +308,7 @@ spec:
           valueFrom:
             fieldRef:
               fieldPath: status.podIP
-        image: orch-worker:0.5.0
+        image: orch-worker:0.6.0
         imagePullPolicy: IfNotPresent
         livenessProbe:
           failureThreshold: 6
@@ -408,7 +408,7 @@ metadata:
     app.kubernetes.io/name: orch
     app.kubernetes.io/instance: "orch"
     app.kubernetes.io/component: proxy
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   scaleTargetRef:
     apiVersion: apps/v1
@@ -432,7 +432,7 @@ metadata:
     app.kubernetes.io/name: orch
     app.kubernetes.io/instance: "orch"
     app.kubernetes.io/component: worker
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   scaleTargetRef:
     apiVersion: apps/v1
@@ -456,7 +456,7 @@ metadata:
     app.kubernetes.io/name: orch
     app.kubernetes.io/instance: "orch"
     app.kubernetes.io/component: server
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   replicas: 3
   serviceName: orch-server
@@ -516,7 +516,7 @@ spec:
           value: /data/server/ca.pem
         - name: ORCH_TOKEN_FILE
           value: /data/server/admin.token
-        image: orch:0.5.0
+        image: orch:0.6.0
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:
