@@ -12,9 +12,9 @@ use orch::env::Env;
 use orch::model::name::ProjectName;
 use orch::model::variable::VariablePath;
 use orch::observe::metrics::Metrics;
+use orch::state::format::{FORMAT, FORMAT_MIN};
 use orch::state::runs::RunChange;
 use orch::state::{Command, Reply, Request, snapshot};
-use orch::view::reason::Render;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::runtime::Builder;
@@ -22,7 +22,7 @@ use tokio::task::JoinHandle;
 use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 
-use crate::limits::{MATRIX, inner_and_outer, workflow};
+use crate::limits::{MATRIX, workflow};
 
 /// For whatever a test waits for; far longer than it takes.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -493,21 +493,18 @@ fn start_run(job: &str) -> Request {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_starts_on_a_log_of_format_2_with_a_fatal_entry() {
+async fn a_raise_of_the_format_is_followed_by_a_snapshot_and_a_founding_is_not() {
     let dir = TempDir::new().unwrap();
-    // Applying that entry takes seconds of CPU time.
-    let tuning = Tuning { propose_deadline: TIMEOUT, ..fast() };
-    let server = open(dir.path(), "s1", &[], Tuning { format: 2, ..tuning }).await;
-    submit(&server, &inner_and_outer()).await;
-    // Past the API, which refuses it.
-    within(server.consensus.propose(start_run("outer"))).await.unwrap();
+    let server = open(dir.path(), "s1", &[], Tuning { format: FORMAT_MIN, ..fast() }).await;
+    let written = server.put("a", "b").await.unwrap();
+    assert_eq!(server.consensus.log_begins_at(), 0);
     server.kill().await;
-    let again = open(dir.path(), "s1", &[], tuning).await;
-    again.put("a", "b").await.unwrap();
-    let state = again.consensus.views().borrow().state.clone();
-    let run = state.runs().get(&"outer.1".parse().unwrap()).unwrap();
-    assert_eq!(run.status.as_str(), "failed");
-    assert!(run.reason.sentence().contains("one request would create"), "{:?}", run.reason);
+    let upgraded = open(dir.path(), "s1", &[], fast()).await;
+    eventually("the log to be purged", async || upgraded.consensus.log_begins_at() > written).await;
+    upgraded.kill().await;
+    let again = open(dir.path(), "s1", &[], fast()).await;
+    assert_eq!(again.consensus.views().borrow().state.format(), FORMAT);
+    assert_eq!(again.get("a").await.as_deref(), Some("b"));
     again.shutdown().await;
 }
 

@@ -25,18 +25,11 @@ fn put(http: &Http, path: &str, value: &str) {
 }
 
 #[test]
-fn nested_matrices_are_refused_at_format_2_and_fail_their_run_at_format_3() {
-    let mut cluster = Cluster::empty();
-    cluster.add_server("s1", &[]);
-    cluster.set_environment("s1", "ORCH_TEST_FORMAT", Some("2"));
-    cluster.start_member("s1");
+fn nested_matrices_fail_their_run() {
+    let mut cluster = Cluster::start(1);
     // With a trigger, `orch run` starts no run.
     cluster.submit(&inner_and_outer().replace("steps:", "trigger: { variable: go }\nsteps:"));
     let start = ["runs", "start", "outer", "--detach"];
-    cluster.orch(&start).code(4).says(&["would have 110000 cells; the maximum is 100000"]);
-    cluster.stop("s1");
-    cluster.set_environment("s1", "ORCH_TEST_FORMAT", None);
-    cluster.start_member("s1");
     // The run below shows the outcome.
     let _ = cluster.orch(&start);
     cluster.restart("s1");

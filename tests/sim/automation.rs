@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use orch::env::Env;
 use orch::model::allocation::{Desired, StopReason};
+use orch::model::capability::Capabilities;
 use orch::model::checks::{AttemptCounts, ProxyCheckCounts};
 use orch::model::deployment::DeploymentStatus;
 use orch::model::name::JobId;
@@ -116,6 +117,7 @@ async fn proxy(env: Env, servers: usize, name: &'static str, is_busy: bool) {
             traffic: vec![ServiceTraffic { job: id(), rate, active: 0, latencies: Vec::new() }],
             groups,
             has_left: LOAD.get() == 0.0,
+            capabilities: Some(Capabilities::of_proxy()),
             ..ProxyStatus::default()
         };
         let report = v1::ProxyReport { report: pack(&status).unwrap().into(), access_log: false };

@@ -27,7 +27,11 @@ pub const EXPECTED: [&str; 1] = ["raised from the previous format under faults"]
 
 /// The format of the release with which this seed's servers begin.
 pub fn first_format() -> u32 {
-    if has_workload("upgrade", 2) && has_workload("released format", 2) { FORMAT_MIN } else { FORMAT }
+    if has_workload("upgrade", 2) && has_workload("released format", 2) {
+        FORMAT_MIN
+    } else {
+        FORMAT
+    }
 }
 
 /// The format of the release to which they are upgraded.

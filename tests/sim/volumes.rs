@@ -395,8 +395,7 @@ async fn operate(api: Client, servers: usize) {
         let name = JOBS[below(2) as usize];
         let losses = KNOWN.with_borrow(|known| known.writers.losses);
         let may_keep = stops_often();
-        let is_exclusive =
-            stops_often() && random.below(2) == 0;
+        let is_exclusive = stops_often() && random.below(2) == 0;
         let file = if is_exclusive { exclusive_job(name) } else { job(name) };
         send("POST", "/v1/jobs".into(), file).await;
         wait(between(2000, 5000), losses).await;

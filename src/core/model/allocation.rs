@@ -11,7 +11,7 @@ use super::job::{JobSpec, Protocol};
 use super::name::ProjectName;
 use super::name::{AllocId, JobId, NodeName, PortName, TaskName};
 use super::ownership::ClusterName;
-use super::reason::{Reason, legacy};
+use super::reason::{Reason, search};
 use super::resources::Resources;
 use super::run::StepAttempt;
 use super::small_map::SmallMap;
@@ -463,7 +463,7 @@ impl TaskState {
 
     /// Whether its last error is of this kind.
     pub fn has_error(&self, kind: ReportKind) -> bool {
-        self.error_kind.or_else(|| legacy::report_kind(&self.error)) == Some(kind)
+        self.error_kind.or_else(|| search::report_kind(&self.error)) == Some(kind)
     }
 }
 
@@ -548,5 +548,4 @@ pub struct AllocReport {
     pub kind: Option<ReportKind>,
 }
 
-impl AllocReport {
-}
+impl AllocReport {}

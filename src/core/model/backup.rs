@@ -17,8 +17,7 @@ use serde::{Deserialize, Serialize};
 pub use self::census::{CENSUS_IDS_MAX, SnapshotCensus};
 pub use self::exceptions::{ChangedFiles, VolumeException};
 pub use self::expiry::{
-    ExpiryDecision, ExpiryGuard, ExpiryOutcome, ExpiryQuery, OtherWriter,
-    RemovedSnapshots,
+    ExpiryDecision, ExpiryGuard, ExpiryOutcome, ExpiryQuery, OtherWriter, RemovedSnapshots,
 };
 pub use self::lineage::SnapshotLineage;
 pub use self::losses::{BackupLosses, SavedSize, VolumeLoss};

@@ -111,7 +111,7 @@ impl FieldCondition {
         Self { name: name.to_owned(), operator: "=", value: value.to_owned(), operand }
     }
 
-    /// Name and value, if the operator is `=`: the only one that older releases have.
+    /// Name and value, if the operator is `=`.
     pub fn as_equality(&self) -> Option<(&str, &str)> {
         (self.operator == "=").then_some((self.name.as_str(), self.value.as_str()))
     }

@@ -4,10 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::capability::{Capabilities, Capability};
+use super::capability::Capabilities;
 use super::engine::EngineFeature;
-use super::fetch::MESOS_SANDBOX;
-use super::job::{HealthCheck, LegacyEnvironment, TaskSpec, VolumeSource};
+use super::job::TaskSpec;
 use super::name::NodeName;
 use super::pushed_image::platform_of_arch;
 use super::reason::Reason;

@@ -5,7 +5,6 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::constraint::NodeProperty;
-use super::job::{JobSpec, TaskSpec};
 use super::name::JobId;
 
 /// Keeps the replicas of two jobs apart.
@@ -25,7 +24,4 @@ impl fmt::Display for AvoidRule {
             by => write!(f, "placement.avoid {} by {by}", self.job.name),
         }
     }
-}
-
-impl JobSpec {
 }

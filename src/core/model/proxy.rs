@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::address::AddressRange;
-use super::capability::{Capabilities, Capability};
+use super::capability::Capabilities;
 use super::expose::HostPattern;
 use super::job::JobSpec;
 use super::name::{GroupName, JobId, NodeName};
@@ -133,8 +133,7 @@ pub struct ProxyStatus {
     pub lookups: BTreeMap<String, bool>,
 }
 
-impl ProxyStatus {
-}
+impl ProxyStatus {}
 
 /// The record of a proxy in the state, so that its lack of reports outlasts a change of leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

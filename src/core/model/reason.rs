@@ -1,11 +1,12 @@
 //! Why something happened, as a value. `view::reason` renders its sentence.
 //!
 //! Sentences in the state are replicated data that can never be reworded, so from format 3 on it
-//! stores these values; `legacy` has the texts of older formats. The tags, the order of the fields
+//! stores these values; `stored_text` has the texts of older formats. The tags, the order of the fields
 //! and the codes never change.
 
 mod fields;
-pub mod legacy;
+pub mod search;
+pub mod stored_text;
 
 use self::fields::{Field, reasons};
 use super::allocation::{AllocStatus, Health, ReportKind, StopReason};
@@ -376,7 +377,7 @@ impl Reason {
     pub fn report_kind(&self) -> Option<ReportKind> {
         match self {
             Self::Reported { kind, .. } => Some(*kind),
-            Self::Text(text) => legacy::report_kind(text),
+            Self::Text(text) => search::report_kind(text),
             _ => None,
         }
     }
@@ -400,7 +401,7 @@ impl Reason {
             } => Vec::new(),
             Self::Reported { text, .. } => vec![&**text],
             Self::TaskExited { how, .. } | Self::TaskFailed { how, .. } => vec![&**how],
-            Self::NoProgress { awaited, .. } => Vec::from_iter(legacy::awaited_report(awaited)),
+            Self::NoProgress { awaited, .. } => Vec::from_iter(search::awaited_report(awaited)),
             _ => self.causes().into_iter().flat_map(Self::reports).collect(),
         }
     }
@@ -418,7 +419,7 @@ impl Reason {
     pub fn without_revert(&self) -> Self {
         match self {
             Self::Reverting { cause, .. } => (**cause).clone(),
-            Self::Text(text) => legacy::without_revert(text).into(),
+            Self::Text(text) => search::without_revert(text).into(),
             _ => self.clone(),
         }
     }

@@ -9,9 +9,14 @@ use super::resources::ResourceRequest;
 const ENGINE_CPU_WEIGHT: u64 = 1024;
 
 impl JobSpec {
+    /// Whether a task reserves disk without a limit.
+    pub fn has_unlimited_disk(&self) -> bool {
+        self.all_tasks().any(|task| task.resources.disk_reserved.is_some())
+    }
+
     /// Turns each reservation of disk without a limit into a limit of at least `default`.
     pub fn limit_disk(&mut self, default: u64) {
-        if self.all_tasks().all(|task| task.resources.disk_reserved.is_none()) {
+        if !self.has_unlimited_disk() {
             return;
         }
         self.each_part(|part| {

@@ -129,15 +129,13 @@ pub struct ResourceRequest {
     /// The models of GPUs that the task can use; empty for any.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub gpu_model: Vec<String>,
-    /// The CPU reservation in thousandths of a core, if it differs from the limit. Agents of
-    /// release 0.1.0 ignore it and apply the limit, which is correct.
+    /// The CPU reservation in thousandths of a core, if it differs from the limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cpu_reserved: Option<u64>,
     /// The memory reservation in bytes, if it differs from the limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory_reserved: Option<u64>,
-    /// The disk reservation in bytes of a task without a limit, instead of `disk`. Older agents
-    /// ignore it, which is correct.
+    /// The disk reservation in bytes of a task without a limit, instead of `disk`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub disk_reserved: Option<u64>,
 }

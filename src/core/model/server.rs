@@ -85,6 +85,6 @@ pub struct ZkEndpoint {
     pub plain: Option<String>,
     /// The address with TLS.
     pub tls: Option<String>,
-    /// The endpoint's settings as JSON; none from releases up to 0.2.0.
+    /// The endpoint's settings as JSON.
     pub settings: Option<String>,
 }

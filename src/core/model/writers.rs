@@ -144,9 +144,4 @@ impl TaskSpec {
             && self.entrypoint == other.entrypoint
             && self.command == other.command
     }
-
-    /// Whether one of its mounts has `writers: exclusive`.
-    pub fn has_exclusive_mount(&self) -> bool {
-        self.options.mounts.values().any(|how| how.exclusive_writer)
-    }
 }

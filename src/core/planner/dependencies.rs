@@ -10,7 +10,6 @@ use crate::model::job::{JobKind, JobSpec, UpdateStrategy};
 use crate::model::name::JobId;
 use crate::model::source::ItemKey;
 use crate::model::time::Timestamp;
-use crate::state::format::Rule;
 use crate::state::restore_pause::REHEARSAL_WAIT;
 use crate::state::{Command, Job, JobOutcome, State};
 

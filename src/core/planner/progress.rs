@@ -11,7 +11,7 @@ use crate::model::allocation::{AllocStatus, Allocation};
 use crate::model::deployment::{Deployment, DeploymentStatus};
 use crate::model::job::{JobKind, Promotion, UpdateOrder, UpdateStrategy};
 use crate::model::name::{JobId, NodeName};
-use crate::model::reason::legacy;
+use crate::model::reason::stored_text;
 use crate::model::time::{Millis, Timestamp};
 use crate::state::{Job, State};
 
@@ -194,7 +194,7 @@ fn current_wait(
     let waiting = is_unpromoted(job, deployment);
     if waiting && progress.ready >= set {
         if let Some(steps) = deployment.running_steps() {
-            return super::analysis::step_wait(state, deployment, steps, now);
+            return super::analysis::step_wait(deployment, steps, now);
         }
         return promotion_wait(state, now, job, deployment);
     }
@@ -208,7 +208,7 @@ fn current_wait(
             return PendingCondition { what, since: alloc.ready_since, until: Some(until), then };
         }
         Some(alloc) => {
-            let message = match legacy::text(&alloc.message).as_str() {
+            let message = match stored_text::of(&alloc.message).as_str() {
                 "" => String::new(),
                 message => format!(" ({message})"),
             };

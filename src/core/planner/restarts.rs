@@ -13,7 +13,6 @@ use crate::model::deployment::{Deployment, DeploymentStatus};
 use crate::model::job::JobSpec;
 use crate::model::name::AllocId;
 use crate::model::time::Timestamp;
-use crate::state::format::Rule;
 use crate::state::{Job, JobChange, State};
 
 /// The allocations to replace on their own version. `waits`: the current version can't start.

@@ -15,7 +15,6 @@ use crate::model::schedule::{MissedRunPolicy, RunTime, Schedule};
 use crate::model::time::{Millis, Timestamp};
 use crate::model::workflow::StepAction;
 use crate::state::budgets::BudgetChange;
-use crate::state::format::Rule;
 use crate::state::runs::RunChange;
 use crate::state::{Command, Job};
 

@@ -10,7 +10,6 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use super::backlog::FollowUp;
-use super::format::Rule;
 use super::table::{Change, Table};
 use super::{ApplyContext, Command, Event, Rejected, RejectedCode, Reply, State, cost};
 use crate::limits::{ALERT_RULES_MAX, ALERTS_MAX, RULE_FILES_MAX};

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use super::format::Rule;
 use super::{ApplyContext, State, cost};
 use crate::limits::PURGES_KEPT;
-use crate::model::allocation::{AllocStatus, Allocation, Desired, StopReason};
+use crate::model::allocation::{AllocStatus, Allocation, Desired};
 use crate::model::job::{JobKind, JobSpec, TaskSpec};
 use crate::model::name::{AllocId, JobId, NodeName};
 

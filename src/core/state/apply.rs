@@ -15,7 +15,7 @@ use super::{Command, Event, EventRecord, Rejected, RejectedCode, Reply, Request,
 use crate::limits::{CHECK_WORK_MS, ENTRY_WORK_MAX, REQUEST_WORK_MAX};
 use crate::match_command;
 use crate::model::name::JobId;
-use crate::model::reason::{Reason, legacy};
+use crate::model::reason::{Reason, stored_text};
 use crate::model::run::RunId;
 use crate::model::source::SourceCommit;
 use crate::model::time::Timestamp;
@@ -145,7 +145,7 @@ impl State {
         if self.has(Rule::ReasonValues) || reason.is_text() {
             reason.truncated(usize::MAX)
         } else {
-            legacy::text(&reason).into()
+            stored_text::of(&reason).into()
         }
     }
 

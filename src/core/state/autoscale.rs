@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::format::Rule;
 use super::table::Change;
 use super::{
     ApplyContext, Command, Event, Job, JobChange, Rejected, RejectedCode, Reply, State, cost,

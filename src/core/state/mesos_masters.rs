@@ -7,7 +7,6 @@
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use super::format::Rule;
 use super::table::{Change, Table};
 use super::znodes::{ZkBatch, ZkCaller, ZkRequest, Znode};
 use super::{ApplyContext, Command, Rejected, RejectedCode, Reply, State, cost};

@@ -5,8 +5,8 @@
 //! that have not started are withdrawn in the same log entry, or through the backlog if they are
 //! many. None of them starts meanwhile.
 //!
-//! Command lines up to 0.4.0 send each file in a request of its own, ordered by the file's last job,
-//! so a version can arrive before its migration. Such a version is held for a few seconds.
+//! Logs can have requests of command lines up to 0.4.0, which sent each file in a request of its own,
+//! so that a version can arrive before its migration. Such a version is held for a few seconds.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -12,7 +12,6 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
-use super::format::Rule;
 use super::table::{Change, Table};
 use super::{ApplyContext, Command, Rejected, RejectedCode, Reply, State, cost};
 use crate::limits::{NETWORK_CHANGES_MAX, NODE_ADDRESSES_MAX, NODE_COMMAND_ADDRESSES_MAX};

@@ -8,7 +8,6 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use super::event::PolicyEvent;
-use super::format::Rule;
 use super::projects::{SpecOrigin, format_list};
 use super::table::{Change, Table};
 use super::{ApplyContext, Event, Rejected, RejectedCode, Reply, State, cost};

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use super::format::Rule;
 use super::table::{Change, Table};
 use super::{ApplyContext, Command, Event, Rejected, RejectedCode, Reply, State, cost};
 use crate::limits::{POOL_NODES_MAX, POOLS_MAX};

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use super::format::Rule;
 use super::table::{Change, Table};
 use super::time::{TimeShift, change_each};
 use super::{ApplyContext, Command, Rejected, Reply, State, cost};

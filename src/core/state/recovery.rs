@@ -144,7 +144,7 @@ impl State {
 
         let mut context = ApplyContext::new(&mut state, stamp);
         if self.format() < FORMAT {
-            context.raise_format(FORMAT)?;
+            context.raise_format(FORMAT);
         }
         context.revoke_servers_but(&request.survivor.name)?;
         context.recover_volumes();

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::reason::{Reason, legacy};
+use crate::model::reason::{Reason, search, stored_text};
 use crate::model::sparse::Sparse;
 
 /// A refused command, which changed nothing.
@@ -51,7 +51,7 @@ impl Rejected {
 
     /// An error with its reason.
     pub fn because(code: RejectedCode, reason: Reason) -> Self {
-        Self { code, message: legacy::text(&reason), reason: reason.into() }
+        Self { code, message: stored_text::of(&reason), reason: reason.into() }
     }
 
     /// An object of this kind and name does not exist.
@@ -62,7 +62,7 @@ impl Rejected {
 
     /// The code of its reason, also if it was stored before reasons were.
     pub fn reason_code(&self) -> Option<&'static str> {
-        self.reason.code().or_else(|| legacy::rejection_code(&self.message))
+        self.reason.code().or_else(|| search::rejection_code(&self.message))
     }
 
     /// Its code and reason.
@@ -72,7 +72,7 @@ impl Rejected {
 
     /// Whether its reason gives its sentence.
     pub(super) fn is_worded_by_reason(&self) -> bool {
-        self.message == legacy::text(&self.reason)
+        self.message == stored_text::of(&self.reason)
     }
 
     /// A stored refusal whose cause has gone, with a sentence.
@@ -82,7 +82,7 @@ impl Rejected {
              again, use a new key"
                 .to_owned()
         } else {
-            legacy::text(&self.reason)
+            stored_text::of(&self.reason)
         };
         Self { message, ..self }
     }

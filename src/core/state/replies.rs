@@ -17,7 +17,7 @@ use super::znodes::ZkReply;
 use super::{Rejected, RejectedCode, Request, Stamp, State, cost};
 use crate::limits::IDEMPOTENCY_KEPT;
 use crate::model::name::{AllocId, JobId, ProjectName};
-use crate::model::reason::legacy;
+use crate::model::reason::stored_text;
 use crate::model::time::Timestamp;
 use crate::model::topic::TopicError;
 
@@ -240,7 +240,7 @@ impl State {
         if is_same(&known) {
             return Some(known.reply.clone().map_err(|stored| {
                 if stored.message.is_empty() && !self.has(Rule::RefusalValues) {
-                    Rejected { message: legacy::text(&stored.reason), ..stored }
+                    Rejected { message: stored_text::of(&stored.reason), ..stored }
                 } else {
                     stored
                 }

@@ -4,7 +4,7 @@
 //! case: from format 3 on, the state has only the value.
 
 use crate::model::allocation::StopReason;
-use crate::model::reason::{Reason, legacy};
+use crate::model::reason::{Reason, stored_text};
 use crate::model::workflow::budget::Amount;
 
 /// A reason as the API shows it.
@@ -106,7 +106,7 @@ impl Render for Reason {
             Self::NameReleased { name } => format!("{name} released"),
             Self::NameShared { name, with } => format!("{name} shared with {with}"),
             Self::NameUnshared { name, with } => format!("{name} no longer shared with {with}"),
-            _ => legacy::text_with(self, Self::sentence),
+            _ => stored_text::with(self, Self::sentence),
         }
     }
 

@@ -205,8 +205,7 @@ pub struct ProgramReply {
     pub version: String,
     /// The SHA-256 of the program that the server runs.
     pub sha256: String,
-    /// The CPU architecture of the executable, such as `x86_64` or `aarch64`. Absent if the server
-    /// runs orch 0.4.0 or earlier.
+    /// The CPU architecture of the executable, such as `x86_64` or `aarch64`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub architecture: Option<String>,
     /// An identifier that changes with every start of the server.

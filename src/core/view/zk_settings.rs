@@ -11,7 +11,7 @@ use utoipa::ToSchema;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkServers {
     /// The version of the storage format that the cluster uses for its state. It is the newest
-    /// format that all servers support. Release 0.5 supports format 5.
+    /// format that all servers support.
     pub format: u32,
     /// The servers, ordered by name.
     pub servers: Vec<ZkServer>,

@@ -34,7 +34,6 @@ fn framework() -> Framework {
 fn node() -> Node {
     let mut node = Node::example("n1");
     node.version = "0.3.0".into();
-    node.attributes.insert(NodeSpec::OPTIONS.into(), "true".into());
     node
 }
 

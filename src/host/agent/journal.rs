@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use crate::model::allocation::{AllocReport, AllocStatus, ReportKind, TaskState};
 use crate::model::name::{AllocId, TaskName};
-use crate::model::reason::legacy;
+use crate::model::reason::search;
 use crate::model::time::{Millis, Timestamp};
 
 /// Number of lines per allocation that are logged before the rate limit applies.
@@ -134,7 +134,7 @@ fn format_task_end(task: &TaskState) -> String {
         _ if task.has_error(ReportKind::NotStarted) || task.has_error(ReportKind::NodeFault) => {
             error.to_owned()
         }
-        Some(code) if !legacy::has_exit_status(error) => {
+        Some(code) if !search::has_exit_status(error) => {
             format!("ended: {error} (exit code {code})")
         }
         _ => format!("ended: {error}"),

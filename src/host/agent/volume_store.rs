@@ -15,14 +15,12 @@ use orch_copier::{CopyChannel, TreeReceiver, TreeSender, measure, usable_bytes};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-use super::database_files;
 use super::launch_spec::TaskOwner;
 use super::locks::{self, LockKey};
 use super::runtime::{RuntimeError, RuntimeFuture};
 use super::simulated_volumes::SimulatedVolumes;
 use super::volume_check::mounts_in;
 use super::volume_staging::{StagingDirectory, staged_bytes};
-use super::writer_probe::CopyContents;
 use crate::rpc::v1::{StagedCopy, TransferRequest, VolumeFacts};
 
 /// Keeps tasks from starting on a volume, until its last clone is dropped.
@@ -108,15 +106,8 @@ pub trait VolumeStore: Send + Sync {
                 return Err(no_access("its agent is not root"));
             }
             let VolumeDirectory { path, labels } = self.directory(name).await?;
-            let exists = name.is_some();
-            let sizes = sizes && exists;
+            let sizes = sizes && name.is_some();
             blocking(move || {
-                let has_database = if exists {
-                    let found = database_files::search(&path, Path::new("")).ok();
-                    found.map(|contents| matches!(contents, CopyContents::Database(_)))
-                } else {
-                    Some(false)
-                };
                 let usage = sizes.then(|| measure(&path)).transpose()?.unwrap_or_default();
                 let staged_bytes = if sizes { staged_bytes(&path, usage.bytes)? } else { 0 };
                 Ok(VolumeFacts {
@@ -126,7 +117,6 @@ pub trait VolumeStore: Send + Sync {
                     free_bytes: usable_bytes(&File::open(path)?)?,
                     labels,
                     staged_bytes,
-                    has_database,
                 })
             })
             .await

@@ -69,7 +69,7 @@ fn run() -> io::Result<WorkerReply> {
         };
         let ids = match &task {
             WorkerTask::Expire(query) => query.listed.clone(),
-            WorkerTask::Inventory(ids) | WorkerTask::Forget(_, Some(ids)) => ids.clone(),
+            WorkerTask::Inventory(ids) | WorkerTask::Forget(_, ids) => ids.clone(),
             _ => BTreeSet::new(),
         };
         let mut known = BTreeSet::from_iter(ids.iter().map(|id| format!("snapshots/{id}")));

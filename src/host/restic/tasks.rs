@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use orch_model::backup::{BackupItem, BackupSnapshot, EXPIRY_WAITS};
+use orch_model::backup::{BackupItem, BackupSnapshot};
 use orch_model::time::Timestamp;
 use orch_rpc::backup::{WorkerReply, WorkerTask};
 use rustic_core::repofile::{IndexFile, SnapshotFile, SnapshotId};
@@ -89,9 +89,6 @@ pub(crate) fn run(
             let _ = lock(false, LOCK_TIMEOUT);
             reply.unread = restore::run(store, repository, &snapshot, &item, &into, allow_damaged)?;
         }
-        WorkerTask::Expire(query) if query.is_of_older_leader() => {
-            reply.warning = Some(EXPIRY_WAITS.to_owned());
-        }
         WorkerTask::Expire(query) => {
             let decide =
                 || io::Result::Ok(query.decide(&all_known(list(store, &repository)?.reply)?));
@@ -111,14 +108,9 @@ pub(crate) fn run(
             }
             reply.expiry = decision.outcome;
         }
-        WorkerTask::Forget(id, Some(_)) => {
+        WorkerTask::Forget(id, _) => {
             lock(true, LOCK_TIMEOUT)?;
             remove(&repository, &[id])?;
-        }
-        WorkerTask::Forget(id, None) => {
-            lock(true, LOCK_TIMEOUT)?;
-            let id: SnapshotId = id.parse().map_err(library_error)?;
-            repository.delete_snapshots(&[id]).map_err(library_error)?;
         }
         WorkerTask::FindLosses(query) => {
             let listed = list(store, &repository)?;

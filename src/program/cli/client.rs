@@ -39,7 +39,7 @@ use crate::env::retry::Backoff;
 use crate::env::root_cause;
 use crate::jobs::job_file::problem_lines;
 use crate::limits::{API_BODY_BYTES_MAX, API_PAGE_ROWS_MAX, LIST_ROWS_MAX};
-use crate::model::reason::legacy;
+use crate::model::reason::search;
 use crate::model::trace::SpanContext;
 use crate::net::OsNet;
 use crate::view::Page;
@@ -640,7 +640,7 @@ pub(super) fn parse_error(
             .hint("--addr with the API address of an orch server");
     };
     // One line: it may quote what others wrote, for example the message of a policy.
-    let what = legacy::with_flags(&problem.code, crate::output::format::printable(&problem.detail));
+    let what = search::with_flags(&problem.code, crate::output::format::printable(&problem.detail));
     let mut failure = Failure::new(exit_of(status, &problem), what);
     failure.details = problem_lines("", None, &problem.problems);
     failure.reason_code = problem.reason_code.as_deref().map(Box::from);

@@ -7,7 +7,7 @@ use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::{Exit, Failure};
 use crate::model::name::JobId;
-use crate::model::reason::legacy;
+use crate::model::reason::search;
 use crate::target;
 use crate::view::access::Whoami;
 use crate::view::job::JobRow;
@@ -51,7 +51,7 @@ pub(crate) async fn with_other_jobs(mut failure: Failure, context: &Context) -> 
     if failure.exit != Exit::NOT_FOUND {
         return failure;
     }
-    let Some(id) = legacy::missing_job(&failure.message) else { return failure };
+    let Some(id) = search::missing_job(&failure.message) else { return failure };
     let mut found = BTreeSet::new();
     // What is found by then is named.
     let _ = tokio::time::timeout(LOOKUP_TIMEOUT, search(&id, &mut found, context)).await;

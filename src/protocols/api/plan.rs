@@ -175,7 +175,7 @@ pub(super) async fn plan_volumes(
     Params(query): Params<ProjectRead>,
     file: JobFileBody,
 ) -> Result<Indexed<VolumePlanReply>, ProblemResponse> {
-    let (mut specs, _) = file.jobs(&context, project(query.project.as_deref())?).await?;
+    let mut specs = file.jobs(&context, project(query.project.as_deref())?).await?;
     let view = context.view(query.consistency).await?;
     let state = view.state;
     check_jobs(&caller, &state, Verb::Read, &specs)?;
@@ -205,7 +205,7 @@ pub(super) async fn plan_start(
     Params(query): Params<ProjectRead>,
     file: JobFileBody,
 ) -> Result<Indexed<StartPlanReply>, ProblemResponse> {
-    let (specs, _) = file.jobs(&context, project(query.project.as_deref())?).await?;
+    let specs = file.jobs(&context, project(query.project.as_deref())?).await?;
     for spec in &specs {
         // For the whole project, since the reply names the jobs that trigger this one.
         caller.needs(Permission::new(Verb::Read, Kind::Job), Some(&spec.project))?;

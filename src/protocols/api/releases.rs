@@ -125,7 +125,10 @@ async fn read_request(
             }
             None => {
                 let body = JobFileBody::of_text(file.text, file.content_type.as_deref());
-                body.map_err(in_file)?.jobs(context, project.clone()).await.map_err(in_file)?
+                let jobs =
+                    body.map_err(in_file)?.jobs(context, project.clone()).await.map_err(in_file)?;
+                let ignored = vec![Vec::new(); jobs.len()];
+                (jobs, ignored)
             }
         };
         // Aliases make the jobs of a file much larger than its text.

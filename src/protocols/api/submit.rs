@@ -65,10 +65,9 @@ impl JobFileBody {
         self,
         context: &Context,
         project: ProjectName,
-    ) -> Result<jobfile::JobsWithWarnings, Problem> {
+    ) -> Result<Vec<JobSpec>, Problem> {
         self.parse(context, move |text, format| {
-            jobfile::read_with_warnings(None, text, format, &project)
-                .map_err(|all| invalid("job", all))
+            jobfile::read_in(text, format, &project).map_err(|all| invalid("job", all))
         })
         .await
     }
@@ -164,7 +163,8 @@ impl JobSubmission {
         project: ProjectName,
     ) -> Result<Self, Problem> {
         let bytes = file.body.len();
-        let (jobs, ignored) = file.jobs(context, project).await?;
+        let jobs = file.jobs(context, project).await?;
+        let ignored = vec![Vec::new(); jobs.len()];
         Ok(Self { jobs, ignored, bytes, ..Self::default() })
     }
 

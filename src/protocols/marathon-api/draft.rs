@@ -27,7 +27,7 @@ use crate::model::job::{JobKind, JobSpec};
 use crate::model::marathon::{Declaration, DeploymentPlan, FormerVersion, Group, LABEL_ID};
 use crate::model::name::{GroupName, JobId, ProjectName};
 use crate::model::quota::Measure;
-use crate::model::reason::legacy::{self, NOT_EXPOSED};
+use crate::model::reason::search::{self, NOT_EXPOSED};
 use crate::model::time::{Millis, Timestamp};
 use crate::state::JobChange;
 use crate::state::marathon::{JobWrite, MarathonDeploy, TargetVersion, VersionDeclaration};
@@ -750,7 +750,7 @@ impl<'d, 'c> WriteBuilder<'d, 'c> {
         let catalog = self.draft.catalog;
         let stays =
             |other: &&JobId| catalog.id_of(other).is_none_or(|id| self.jobs.contains_key(id));
-        unmet.retain(|sentence| !legacy::is_not_exposed(sentence));
+        unmet.retain(|sentence| !search::is_not_exposed(sentence));
         spec.expose.retain(|port, exposed| {
             let rival = exposed.route_keys().find_map(|place| {
                 let earlier = self.places.get(&place).filter(|(other, share)| {

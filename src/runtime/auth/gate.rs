@@ -41,8 +41,6 @@ const METHODS: &[(&str, AllowedCallers)] = &[
     ("/orch.v1.Raft/Snapshot", AllowedCallers::Only(MemberRole::Server)),
     ("/orch.v1.Raft/TransferLeader", AllowedCallers::Only(MemberRole::Server)),
     ("/orch.v1.Cluster/Join", AllowedCallers::Only(MemberRole::Server)),
-    ("/orch.v1.Cluster/Propose", AllowedCallers::Only(MemberRole::Server)),
-    ("/orch.v1.Cluster/ReadIndex", AllowedCallers::Only(MemberRole::Server)),
     ("/orch.v1.Cluster/Ask", AllowedCallers::Only(MemberRole::Server)),
     ("/orch.v1.Cluster/Status", AllowedCallers::Only(MemberRole::Server)),
     ("/orch.v1.Cluster/RemoveServer", AllowedCallers::Only(MemberRole::Server)),

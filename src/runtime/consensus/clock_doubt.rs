@@ -51,7 +51,6 @@ pub enum ClockDoubt {
 #[derive(Debug, Default)]
 pub(super) struct ClockEvidence {
     /// When each agent reported, and by how many milliseconds its clock was ahead of cluster time.
-    /// Agents up to 0.4 send no clock.
     agents: BTreeMap<NodeName, (Instant, Option<i64>)>,
     /// When the clocks were first read.
     since: Option<Instant>,

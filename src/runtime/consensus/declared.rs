@@ -17,7 +17,7 @@ use super::handle::Consensus;
 use super::membership::{CATCH_UP_ENTRIES, Change, is_voter};
 use super::peers::{CallError, MemberFault, PeerCall, PeerReply};
 use super::types::{Member, StoredMembership};
-use crate::model::reason::legacy::{self, STANDBY};
+use crate::model::reason::search::{self, STANDBY};
 use crate::model::server::{Founders, Server};
 use crate::state::Command;
 use crate::state::access::AccessChange;
@@ -66,7 +66,7 @@ impl Core {
     /// Remembers whether the answer to a request to join says that there is no place; returns that.
     pub(super) fn record_standby(&self, answer: &Result<PeerReply, CallError>) -> bool {
         let Err(CallError::NotDone(why)) = answer else { return false };
-        let is_standby = legacy::is_standby(why);
+        let is_standby = search::is_standby(why);
         if is_standby && self.join_refusal.send_replace(Some(why.clone())).as_ref() != Some(why) {
             tracing::warn!("{why}");
         }

@@ -18,7 +18,7 @@ use super::core::Core;
 use super::peers::{CallError, PeerCall, PeerReply, PeerStatus};
 use crate::env::remedy::{SERVER_MEMBERSHIP, move_aside};
 use crate::model::name::ServerName;
-use crate::model::reason::legacy;
+use crate::model::reason::search;
 use crate::model::server::Server;
 use crate::net::{OldServerError, OtherClusterError, all_addresses};
 
@@ -125,7 +125,7 @@ impl Core {
     /// Whether a call has failed because of another cluster. Also records an old server.
     async fn is_foreign(&self, addr: &str, error: &CallError) -> bool {
         match error {
-            CallError::Refused(message) => legacy::is_other_cluster(message),
+            CallError::Refused(message) => search::is_other_cluster(message),
             // gRPC hides why a connection has failed.
             CallError::NotDone(_) => {
                 let connected = self.env.members.connect(addr.to_owned(), CALL_TIMEOUT).await;

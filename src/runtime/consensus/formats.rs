@@ -148,10 +148,12 @@ async fn reach_minimum(core: &Core) {
                 tracing::debug!(%error, "the format was not raised");
             }
         }
+        let raised =
+            async { views.wait_for(|view| view.state.format() >= FORMAT_MIN).await.is_ok() };
         let changed = async {
             tokio::select! {
                 biased;
-                Ok(_) = views.wait_for(|view| view.state.format() >= FORMAT_MIN) => {}
+                true = raised => {}
                 Ok(()) = leadership.changed() => {}
                 else => std::future::pending().await,
             }

@@ -306,7 +306,7 @@ mod tests {
 
     fn history(log: &str, applied: u64) -> LogHistory {
         let entries = entries(log);
-        let mut state = State::default();
+        let mut state = State::before_log();
         let raise = Command::RaiseFormat { format: FORMAT };
         state.apply(Stamp { index: 0, at: Timestamp(1) }, &raise.into()).reply.unwrap();
         let mut digest = LogDigest::default();

@@ -17,12 +17,12 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::background::Ticker;
+use super::backlog;
 use super::core::Core;
 use super::handle::{CommittedReply, Consensus, ProposeError};
-use super::backlog;
 use crate::limits::{REQUEST_PART_BYTES, REQUEST_PARTS_IN_FLIGHT, REQUEST_PARTS_TIMEOUT_MS};
 use crate::model::time::Millis;
-use crate::state::{Command, Rejected, RejectedCode, Reply, Request, codec};
+use crate::state::{Command, Rejected, Reply, Request, codec};
 
 /// How often a part without an answer is sent again; more than once does no harm.
 const ATTEMPTS: usize = 3;

@@ -23,7 +23,7 @@ use super::snapshot_store::SnapshotData;
 use super::types::{SnapshotMeta, TypeConfig, Vote};
 use crate::fault::{self, Point};
 use crate::limits::RPC_MESSAGE_BYTES_MAX;
-use crate::model::reason::legacy::OTHER_CLUSTER;
+use crate::model::reason::search::OTHER_CLUSTER;
 use crate::model::server::Server;
 use crate::rpc::v1::answer::To;
 use crate::rpc::v1::cluster_server::{Cluster, ClusterServer};
@@ -31,8 +31,8 @@ use crate::rpc::v1::question::Of;
 use crate::rpc::v1::raft_server::{Raft, RaftServer};
 use crate::rpc::v1::{
     self as rpc, JoinReply, JoinRequest, ProposeReply, ProposeRequest, RaftBytes, ReadIndexReply,
-    ReadIndexRequest, RemoveServerReply, RemoveServerRequest, SnapshotPiece, StatusReply,
-    StatusRequest, TransferLeadershipReply, TransferLeadershipRequest,
+    RemoveServerReply, RemoveServerRequest, SnapshotPiece, StatusReply, StatusRequest,
+    TransferLeadershipReply, TransferLeadershipRequest,
 };
 use crate::state::codec;
 
@@ -315,22 +315,6 @@ impl Cluster for RaftService {
             PeerReply::Joined { cluster_id } => Ok(Response::new(JoinReply { cluster_id })),
             _ => Err(unexpected_reply()),
         }
-    }
-
-    async fn propose(
-        &self,
-        request: Request<ProposeRequest>,
-    ) -> Result<Response<ProposeReply>, Status> {
-        self.check(&request)?;
-        self.propose_for(request.into_inner()).await.map(Response::new)
-    }
-
-    async fn read_index(
-        &self,
-        request: Request<ReadIndexRequest>,
-    ) -> Result<Response<ReadIndexReply>, Status> {
-        self.check(&request)?;
-        self.read_index_reply().await.map(Response::new)
     }
 
     type AskStream = Pin<Box<dyn Stream<Item = Result<rpc::Answer, Status>> + Send>>;

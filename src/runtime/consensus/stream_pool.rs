@@ -135,14 +135,6 @@ mod tests {
             no()
         }
 
-        async fn propose(&self, _: Request<ProposeRequest>) -> Outcome<ProposeReply> {
-            no()
-        }
-
-        async fn read_index(&self, _: Request<ReadIndexRequest>) -> Outcome<ReadIndexReply> {
-            no()
-        }
-
         async fn status(&self, _: Request<StatusRequest>) -> Outcome<StatusReply> {
             no()
         }

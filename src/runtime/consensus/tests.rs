@@ -79,7 +79,7 @@ fn meta(index: u64) -> SnapshotMeta {
 }
 
 fn state(values: u64) -> State {
-    let mut state = State::default();
+    let mut state = State::before_log();
     for i in 0..values {
         let command = Command::PutVariable {
             project: "default".parse().unwrap(),

@@ -100,8 +100,8 @@ pub enum WorkerTask {
     /// Removes the expired snapshots of a backup, and the data that only they have.
     Expire(Box<ExpiryQuery>),
     /// The same for one snapshot, with the IDs that the server has listed and found complete.
-    /// Without them, its data stays until the next prune. Only servers run it.
-    Forget(String, Option<BTreeSet<String>>),
+    /// Only servers run it.
+    Forget(String, BTreeSet<String>),
     /// Compares the snapshots of each volume. Only servers run it.
     FindLosses(LossQuery),
     /// Returns all snapshots before an expiry, and warns of those whose trees are gone. It fails if

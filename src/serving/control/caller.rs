@@ -43,8 +43,6 @@ pub struct Caller {
     pub audit: AuditRecord,
     /// None unless its request is traced.
     pub trace: Option<RequestTrace>,
-    /// Whether its next request may bring the migration of the jobs that this one submits.
-    pub may_send_migration: bool,
     /// Whether its request may only create: it has `If-None-Match: *`.
     pub only_new: bool,
     /// Whether the cluster has [`Rule::AllPermissions`].
@@ -134,7 +132,6 @@ impl Caller {
             is_counted: false,
             audit: AuditRecord::default(),
             trace: None,
-            may_send_migration: false,
             only_new: false,
             needs_image_permissions: true,
             name,

@@ -242,7 +242,7 @@ impl Context {
                 admission::scan(self, spec).await?;
             }
         }
-        let request = match idempotency_key {
+        let mut request = match idempotency_key {
             Some(key) => Request {
                 key_owner: Some(key_owner(caller, &command).into()),
                 callerless_fingerprint: callerless_fingerprint(&command),
@@ -252,16 +252,10 @@ impl Context {
             None => command.into(),
         };
         let mut state = self.consensus.views().borrow().state.clone();
-        if request.command.format() > state.format() || state.needs_bounds_check(&request.command) {
+        if request.command.format() > state.format() {
             // After a restart, this server may not have applied the cluster's format yet.
             state = self.newest().await?.state;
         }
-        let mut request = if state.needs_bounds_check(&request.command) {
-            let state = state.clone();
-            blocking(self, move || state.check_bounds(&request).map(|()| request)).await??
-        } else {
-            request
-        };
         if !state.sources().is_empty() && request.command.may_cause_drift() {
             request.by = Some(caller.name().to_owned());
         }

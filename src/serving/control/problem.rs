@@ -5,7 +5,7 @@ use std::time::Duration;
 use http::StatusCode;
 
 use crate::consensus::{ProposeError, ReadError};
-use crate::model::reason::legacy::STALE;
+use crate::model::reason::search::STALE;
 use crate::model::topic::{TopicError, TopicErrorKind};
 use crate::rpc::AgentErrorCode;
 use crate::server::MetricsQueryError;

@@ -5,7 +5,7 @@ use crate::model::deployment::{Deployment, DeploymentStatus};
 use crate::model::incident::Incident;
 use crate::model::job::{JobKind, Promotion, UpdateStrategy};
 use crate::model::name::JobId;
-use crate::model::reason::legacy;
+use crate::model::reason::search;
 use crate::model::run::RunId;
 use crate::model::time::Timestamp;
 use crate::planner::dependencies::waits_for;
@@ -510,7 +510,7 @@ impl SummaryInput<'_> {
         }
         let ran = reported.tasks.values().any(|task| task.exit_code.is_some() || task.oom_killed);
         let text = text.or_else(|| last_end(reported)).unwrap_or_default();
-        let restarts = if legacy::mentions_restarts(&text) { 0 } else { reported.restarts() };
+        let restarts = if search::mentions_restarts(&text) { 0 } else { reported.restarts() };
         let tries = format_attempts(restarts, alloc.failures);
         match (ran, failed_now || alloc.failures > 0 || reported.restarts() > 0) {
             (true, true) if self.job.outcome.is_some() => {

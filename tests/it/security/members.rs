@@ -157,7 +157,7 @@ fn a_stolen_certificate_of_an_agent_opens_nothing_but_its_own_node() {
         let why = "is for the role server, and this is the certificate of agent n1";
         denied(RaftClient::new(channel.clone()).vote(v1::RaftBytes::default()).await, why);
         let mut others = ClusterClient::new(channel.clone());
-        denied(others.propose(v1::ProposeRequest::default()).await, why);
+        denied(others.ask(tokio_stream::iter([v1::Question::default()])).await, why);
         denied(others.status(v1::StatusRequest::default()).await, why);
         denied(others.remove_server(v1::RemoveServerRequest::default()).await, why);
         let mut agents = AgentsClient::new(channel.clone());

@@ -180,7 +180,7 @@ fn every_whole_log_has_refused_requests() {
         let data = tempfile::tempdir().unwrap();
         unpack(&fixture.join("s1.tar.gz"), data.path());
         assert!(rows::newest_snapshot(data.path()).is_none(), "{}", fixture.display());
-        let mut state = State::default();
+        let mut state = State::before_log();
         let mut applied = BTreeSet::new();
         let mut refused = BTreeSet::new();
         let entries = open(data.path()).loaded.entries;

@@ -57,7 +57,8 @@ struct Scenario {
 
 impl Scenario {
     fn log(&self) -> String {
-        let mut earlier = (1..=self.format).rev().map(|one| format!("format-{one}/{}.log", self.name));
+        let mut earlier =
+            (1..=self.format).rev().map(|one| format!("format-{one}/{}.log", self.name));
         earlier.find(|name| golden_path(name).exists()).unwrap()
     }
 

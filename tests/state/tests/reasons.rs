@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::golden::{golden, read_golden};
 use super::*;
-use crate::model::reason::{Reason, legacy};
+use crate::model::reason::{Reason, stored_text};
 use crate::model::time::Millis;
 
 /// The first column of `reasons.txt`, which has a line for each variant.
@@ -28,7 +28,7 @@ fn encodings_codes_and_the_texts_of_older_formats_are_pinned() {
         assert_eq!(json[0], *tag);
         assert_eq!(read_again(reason), *reason);
         assert_ne!(reason.sentence(), *tag, "add its sentence to view::reason");
-        lines += &format!("{json}\t{}\t{}\n", reason.code().unwrap(), legacy::text(reason));
+        lines += &format!("{json}\t{}\t{}\n", reason.code().unwrap(), stored_text::of(reason));
     }
     golden("reasons.txt", lines.as_bytes());
 }

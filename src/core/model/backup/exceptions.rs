@@ -27,11 +27,6 @@ impl BackupSpec {
     pub fn volumes_with(&self, exception: VolumeException) -> Vec<String> {
         self.exceptions.keys().filter(|name| self.has_exception(name, exception)).cloned().collect()
     }
-
-    /// Whether it has a setting for single volumes or commands, which needs format 5.
-    pub fn has_part_settings(&self) -> bool {
-        !self.exceptions.is_empty() || self.before_timeout.is_some()
-    }
 }
 
 /// A copy of a volume whose snapshot may be torn, since it was read while it was in use.

@@ -7,16 +7,12 @@ mod statistics;
 
 use super::deployments::{DeploymentMode, mode};
 use super::progress::{PendingCondition, promotable_since};
-use crate::model::capability::Capability;
 use crate::model::checks::{AttemptCounts, StepProgress, UpdateStep};
 use crate::model::deployment::Deployment;
 use crate::model::measured::Measured;
-use crate::model::name::NodeName;
-use crate::model::node::NodeState;
 use crate::model::time::Timestamp;
 use crate::state::State;
 use crate::state::checks::{StepChange, StepDecision};
-use crate::state::format::Rule;
 
 /// The measurements of a running check.
 #[derive(Debug, Clone)]
@@ -76,7 +72,6 @@ pub fn decide(
 
 /// What a deployment waits for while its canaries are ready.
 pub(super) fn step_wait(
-    state: &State,
     deployment: &Deployment,
     steps: &StepProgress,
     now: Timestamp,

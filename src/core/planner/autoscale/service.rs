@@ -15,7 +15,6 @@ use crate::model::name::JobId;
 use crate::model::quota::QuotaUsage;
 use crate::model::time::{Millis, Timestamp};
 use crate::state::autoscale::{ScalingAction, ScalingChange};
-use crate::state::format::Rule;
 use crate::state::{Job, State};
 
 /// After a longer gap between decisions, stabilization starts again.

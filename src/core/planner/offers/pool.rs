@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::capacity::{Capacity, SMALLEST_OFFER};
 use super::error::OfferError;
 use super::subscriber::{HeldOffer, Subscriber};
-use crate::model::capability::Capability;
 use crate::model::framework::{Framework, Offer, OfferId};
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::node::Node;

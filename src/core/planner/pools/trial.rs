@@ -35,9 +35,7 @@ pub(super) fn work_on<'s>(state: &'s State, node: &NodeName) -> Vec<&'s Allocati
 fn expected_node(spec: &PoolSpec, status: &PoolStatus, name: &NodeName) -> NodeSpec {
     let mut node = status.template.clone().unwrap_or_else(|| NodeSpec {
         class: spec.class.clone(),
-        attributes: [NodeSpec::OPTIONS, NodeSpec::PRIVILEGED]
-            .map(|key| (key.to_owned(), "true".to_owned()))
-            .into(),
+        attributes: [(NodeSpec::PRIVILEGED.to_owned(), "true".to_owned())].into(),
         resources: Resources {
             cpu_milli: 1 << 20,
             memory: 1 << 44,

@@ -19,7 +19,6 @@ use super::{EquivalenceKey, FleetView, NodeRefusal, NodeRefusals, PlacementReque
 use crate::model::allocation::Allocation;
 use crate::model::name::{GroupName, JobId, NodeName, ProjectName};
 use crate::model::quota::QuotaUsage;
-use crate::model::run::RunId;
 use crate::state::{NodeUse, Placement, State};
 
 /// Maximum number of projects that take turns without losing their searches. Internal.

@@ -9,7 +9,6 @@ use super::gpus::has_devices;
 use super::node_table::NodeIndex;
 use super::ports::port_refusal;
 use super::spread::ReplicaSpread;
-use crate::model::capability::Capability;
 use crate::model::constraint::Constraint;
 use crate::model::job::{JobSpec, VolumeSource};
 use crate::model::name::{GroupName, JobId, NodeName, ProjectName};

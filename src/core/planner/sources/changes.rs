@@ -14,7 +14,6 @@ use crate::model::privileges::host_privileges;
 use crate::model::release::RemovalCause;
 use crate::model::source::{CommitInputs, ItemKey, SourceId};
 use crate::model::workflow::JobStep;
-use crate::state::format::Rule;
 use crate::state::releases::ReleasedJobStatus;
 use crate::state::sources::{ItemContent, ItemWrite, Source, WriteAction};
 use crate::state::{Job, State};
@@ -36,8 +35,7 @@ pub fn changes(
     wanted: &[ItemWrite],
 ) -> SyncChanges {
     let digest = CommitInputs::digest_of(wanted.iter().map(|write| write.digest));
-    let has_effect =
-        state.has_effect(id, source, commit, digest);
+    let has_effect = state.has_effect(id, source, commit, digest);
     let may_end_hold = source.may_end_hold(commit);
     if may_end_hold && !has_effect {
         return SyncChanges { writes: Vec::new(), blocked: false };

@@ -14,7 +14,6 @@ use crate::model::role::matches;
 use crate::model::secret::SecretId;
 use crate::model::source::{ItemKey, SourceId, SourceSpec};
 use crate::model::time::Timestamp;
-use crate::state::format::Rule;
 use crate::state::secrets::SecretChange;
 use crate::state::sources::{PreviewStep, Source};
 use crate::state::{Command, State};

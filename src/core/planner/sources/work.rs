@@ -13,7 +13,6 @@ use crate::model::run::RunId;
 use crate::model::source::{AppliedCommit, ItemKey, OwnedItem, PipelineResult, SourceId};
 use crate::model::time::Timestamp;
 use crate::model::workflow::StepAction;
-use crate::state::format::Rule;
 use crate::state::runs::Run;
 use crate::state::sources::{ItemContent, ItemWrite, Source, SyncStep, WriteAction};
 use crate::state::{JobOutcome, State};

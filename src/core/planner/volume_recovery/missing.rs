@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{RecoveryObstacle, RepositoryContents, VolumeRecoveryInputs, VolumeRecoveryScope};
 use crate::model::backup::{BackupItem, BackupItemKind};
-use crate::model::capability::Capability;
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::time::Timestamp;
 use crate::model::volume::VolumeId;

@@ -8,7 +8,6 @@ use super::missing::{MissingVolume, Replicas, replicas_of, with_companions};
 use super::sources::RecoverySource;
 use super::{NodeInventory, RecoveryObstacle, VolumeRecoveryInputs, VolumeRecoveryScope};
 use crate::limits::MOVE_VOLUMES_MAX;
-use crate::model::capability::Capability;
 use crate::model::job::{JobKind, JobSpec, VolumeSource};
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::resources::ByteSize;

@@ -5,7 +5,6 @@ use crate::model::backup::{
 };
 use crate::model::time::Timestamp;
 use crate::state::State;
-use crate::state::format::Rule;
 
 impl State {
     pub(super) fn is_restored_from_other(&self) -> bool {

@@ -15,7 +15,6 @@ pub(crate) use self::accounts::Shortfall;
 pub use self::accounts::{Account, AccountId, EXHAUSTED};
 pub(crate) use self::table::CellId;
 pub use self::table::{BudgetTable, Hold, Meter};
-use super::format::Rule;
 use super::table::Change;
 use super::{ApplyContext, Command, Rejected, Reply, State, cost};
 use crate::model::name::{AllocId, ProjectName};

@@ -14,9 +14,6 @@ macro_rules! rules {
         }
 
         impl Rule {
-            /// All rules, the oldest first.
-            pub const ALL: &[Self] = &[$($(Self::$rule,)+)+];
-
             /// The first format in which the rule holds.
             pub const fn format(self) -> u32 {
                 match self {
@@ -37,49 +34,21 @@ impl Rule {
 rules! {
     // Release 0.2.0.
     2 => {
-        /// A job can need other jobs, and can have options of tasks, reservations beside limits,
-        /// and the other keys that `JobSpec::needs_format_2` lists.
-        JobKeysOfFormat2,
         /// An adopted allocation keeps the ID of its Mesos task.
         AdoptedMesosTasks,
-        /// A large request is written in parts, so that ZooKeeper's requests can have any size.
-        RequestsInParts,
-        /// ZooKeeper's clients can log in by SASL.
-        ZkSasl,
         /// ZooKeeper's `exists` needs a permission of the znode's ACL.
         ZkExistsPermission,
         /// An import accepts all names and digests that ensembles have.
         ZkEnsembleData,
-        /// The comparison of an imported copy with its source corrects the copy.
-        ZkCorrections,
-        /// The state stores tokens and the certificates of members.
-        Access,
-        /// The state stores custom roles, their bindings, and issuers.
-        CustomRoles,
-        /// The state stores secrets.
-        Secrets,
-        /// The state stores the certificates of exposed host names.
-        Certificates,
         /// The state stores projects, and a job has to be accepted by its project.
         Projects,
-        /// The state stores policies.
-        Policies,
-        /// Variables have layers.
-        VariableLayers,
         /// A variable keeps its earlier revisions, also when it is deleted.
         VariableRevisions,
-        /// Workflows have runs.
-        Workflows,
         /// The servers can serve Marathon's API.
         MarathonApi,
     }
     // Release 0.3.0.
     3 => {
-        /// A job can have the keys that `JobSpec::needs_format_3` lists, among them
-        /// `max_unavailable` and `max_surge`, checks with `unhealthy_after` or any port, `fetch`,
-        /// `scratch`, shared networks of tasks, volumes of processes, shares and models of GPUs,
-        /// `avoid`, `gang`, strict needs of steps, and webhooks from secrets.
-        JobKeysOfFormat3,
         /// The work of a log entry is bounded, and the rest waits in a backlog.
         BoundedWork,
         /// Cluster time can be set, and a restore shifts the times of a snapshot that is ahead.
@@ -90,8 +59,6 @@ rules! {
         Traces,
         /// A snapshot has each version of a workflow, and each specification of its attempts, once.
         SharedSnapshotWorkflows,
-        /// The state records when a snapshot of the whole cluster was saved.
-        SnapshotRecords,
         /// The snapshot of one project has the state of its workflows.
         WorkflowsInProjectSnapshots,
         /// A refused restore keeps the uploaded snapshot.
@@ -106,21 +73,11 @@ rules! {
         ZkImportOrigin,
         /// An import keeps the system znodes as its source has them.
         ZkImportedSystemNodes,
-        /// Members can be admitted by a shared secret, and a token can be declared in a file.
-        DeclaredAccess,
         /// Roles and tokens can have `engine:job`, `overcommit:job`, and the permissions on alerts
         /// and topics.
         FinerPermissions,
-        /// An issuer can have a `groups_separator`.
-        GroupsSeparator,
-        /// A policy can have the rule `forbid`.
-        ForbidPolicies,
         /// In a cluster with tokens, the names that projects could share have owners.
         NameOwners,
-        /// A project can be created from a template.
-        ProjectTemplates,
-        /// A layer of variables can be reserved.
-        LayerReservations,
         /// The variables that steps need are checked when their job is submitted, and when a
         /// variable changes.
         CheckedStepVariables,
@@ -133,45 +90,16 @@ rules! {
         RouteLimit,
         /// A host name has HTTP routes or TLS passthrough, never both.
         ExclusivePassthrough,
-        /// A port can share its place on the proxies or wait for it, and its routes can have rules.
-        RouteSharing,
         /// Images are pinned, and their checks are used.
         PinnedImages,
         /// A purge removes the anonymous volumes of a Compose service.
         AnonymousVolumes,
         /// A job with `restart` under `depends_on` restarts after an update of that dependency.
         DependencyRestarts,
-        /// Agents' reports of a task have its image, exits, usage, question, and the failures of
-        /// its checks and scrapes.
-        TaskDetails,
         /// The exits and restarts of tasks are recorded, and make incidents.
         Incidents,
-        /// A deployment can have steps with checks.
-        DeploymentChecks,
         /// A failed deployment notices a secret that was changed since the version to revert to.
         SecretsInReverts,
-        /// CPU and memory of a running job can be changed.
-        Resizing,
-        /// The state stores the decisions of autoscaling.
-        Autoscaling,
-        /// The state stores pools of nodes.
-        Pools,
-        /// The state stores alerts and their rules.
-        Alerts,
-        /// The state stores anomalies.
-        Anomalies,
-        /// The state stores receivers, silences, and pending notifications.
-        Notifications,
-        /// The state stores cluster networks.
-        ClusterNetworks,
-        /// The state stores Mesos' frameworks.
-        Frameworks,
-        /// The servers can publish themselves as Mesos' masters in ZooKeeper's tree.
-        MesosMasters,
-        /// The state stores sources, which can have roles.
-        Sources,
-        /// The state stores topics, and projects have a quota for messages.
-        Topics,
         /// The cells of a run and of a project, the runs that are kept or that start each other,
         /// and the texts in them are bounded.
         BoundedRuns,
@@ -217,25 +145,15 @@ rules! {
         WebhookOverlap,
         /// A trigger whose run is refused leaves a failed run with the reason.
         RefusedTriggers,
-        /// The results of steps can be cached.
-        StepCache,
         /// What attempts spend is counted against budgets.
         Budgets,
     }
     // Release 0.4.0.
     4 => {
-        /// A job can have the keys that `JobSpec::needs_format_4` lists, among them triggers with
-        /// `all_of`, `default_working_dir`, `metrics.job`, the keys of volumes, `prefix_redirects`
-        /// and `allow_preflight`.
-        JobKeysOfFormat4,
         /// Runs and new variables keep long whole numbers exact.
         ExactLongNumbers,
         /// A refusal keeps its reason as a value.
         RefusalReasons,
-        /// Agents' reports have the kinds of their messages and errors.
-        ReportKinds,
-        /// The state stores the fault that a node reports of its host.
-        NodeFaults,
         /// An idempotency key belongs to the caller that has used it first.
         KeyOwners,
         /// Each project has a share of the cluster's limits.
@@ -247,8 +165,6 @@ rules! {
         DeletedProjects,
         /// A job has to be shared before another project can call it for `auth.forward`.
         SharedAuthJobs,
-        /// Roles of format 2 gain the permissions of [`Self::FinerPermissions`].
-        RoleExtension,
         /// A snapshot has each alert once.
         SharedSnapshotAlerts,
         /// A restore keeps topics, unless it is asked to replace them.
@@ -260,42 +176,17 @@ rules! {
         /// Volumes have records, which decide where their replicas and steps run, and they can be
         /// moved.
         VolumeRecords,
-        /// Volumes can be backed up on a schedule.
-        VolumeBackups,
-        /// The state has a record of each proxy.
-        ProxyRecords,
-        /// A service in a cluster network can have an address of its own.
-        ServiceAddresses,
-        /// A lost node loses its key for cluster networks, and announces it again when it returns.
-        LostNodeKeys,
         /// The number of canaries grows with their share of the traffic.
         GrowingCanaries,
         /// The checks of a deployment can fail while it is paused.
         PausedChecks,
-        /// A decision of autoscaling says which measurements are missing.
-        ScalingGaps,
-        /// A receiver can be PagerDuty, or have headers, templates or a `console_url`.
-        ReceiverOptions,
-        /// Receivers and silences can have filters, and a silence can start later or name no alert.
-        NotificationFilters,
         /// Each receiver decides for itself whether an alert is inhibited.
         InhibitionByReceiver,
-        /// A mail that has reached only some recipients is recorded with the others.
-        PartialDeliveries,
-        /// A framework can be updated.
-        FrameworkUpdates,
         /// The tasks of a framework wait for a lost node.
         FrameworkTasksWait,
         /// A source has releases with their runs, results and deployed values, and rolls back to a
         /// healthy one.
         Releases,
-        /// A sync can wait for running work.
-        WaitingSyncs,
-        /// A source records its maker, and is suspended when that is revoked.
-        SourceMakers,
-        /// A source can have the settings that `SourceSpec::needs_format_4` lists, and its syncs
-        /// record the files that define something.
-        SourceOptions,
         /// A topic charges the quota of the project that acts, and follows JetStream's rules of
         /// retention.
         RevisedTopics,
@@ -304,10 +195,6 @@ rules! {
         TopicLimits,
         /// A topic counts the messages that it has refused.
         RefusedMessages,
-        /// The dead letters of a subscription can be discarded.
-        DiscardedDeadLetters,
-        /// Streams and consumers can have JetStream's settings, and consumers follow its rules.
-        JetStreamRules,
         /// Events and messages pass the time of a run on to the runs that they start.
         PassedTimes,
         /// A step notices that the run that it has started has skipped an approval.
@@ -319,27 +206,17 @@ rules! {
     }
     // Release 0.5.0.
     5 => {
-        /// The state stores what each agent and proxy says that it can do.
-        Capabilities,
         /// A request that has succeeded is refused if another caller repeats it with the same
         /// idempotency key.
         KeysAcrossCallers,
         /// The state stores a digest of the log entries that have led to it.
         LogDigest,
-        /// A backup records the volumes that have lost most of their data, and the accepted losses.
-        BackupLosses,
-        /// The sealed credentials of a backup can have a session token.
-        BackupSessionTokens,
         /// A backup keeps the snapshots of other clusters and of an earlier retention until that is
         /// accepted, records what it removes, and can keep weekly, monthly and yearly snapshots.
         GuardedExpiry,
         /// A backup has settings for single volumes and commands, its runs record changed files, and
         /// a retry completes the run before it.
         BackupParts,
-        /// A long time without a log entry is recorded, and ends no deadline until it is confirmed.
-        TimeGaps,
-        /// The state stores the last certificate of each agent and proxy.
-        LastCertificates,
         /// After a recovery or a restore, a copy is used only when its node has listed it, and no
         /// unknown move has sent it elsewhere.
         CopyHandovers,
@@ -368,12 +245,6 @@ rules! {
         /// A mount can have `writers: exclusive`, agents' reports have the databases in volumes, the
         /// records have their holders, and agents get new orders when `writers` changes.
         SingleWriters,
-        /// A job can have the keys of `JobSpec::needs_format_5`, such as `buffer_requests`.
-        ConnectionKeys,
-        /// Each replica of a job can have a service address.
-        ReplicaAddresses,
-        /// The container of a command can lease an address on cluster networks.
-        CommandAddresses,
         /// A check can have `host` and `headers`, and agents get new orders when `expose` changes the
         /// host name for checks or scrapes.
         CheckHosts,
@@ -396,17 +267,12 @@ rules! {
         /// A preview applies its commit again when its domain or its setting for schedules changes,
         /// and loses the copied secrets that it no longer gets.
         PreviewSettings,
-        /// A source with `separate` replaces data by an empty volume only on request.
-        AcceptedEmptyVolumes,
         /// A trigger with `all_of` also starts a run for each time that backfills have completed.
         BackfilledParents,
         /// Replacing a failed allocation with another version does not count as a restart.
         RestartsOfOneVersion,
         /// A restart begins a replica's time of being ready again, also between two ready reports.
         ReadySinceRestart,
-        /// A topic can refuse messages of a full subject, a publish can expect its subject's last
-        /// sequence number, and a subscription can start with the last message of each subject.
-        SubjectRules,
         /// The refusal of a full topic names the subscription that keeps its messages, or else
         /// `max_msgs` if that is the limit. That of a large message names its limit.
         LaggingSubscriptions,
@@ -414,21 +280,12 @@ rules! {
         /// deploy over a later one, a release counts as healthy by how it was left, and each put of
         /// a source polls.
         CommitEffects,
-        /// The state stores pushed images, which versions and steps pin, and projects have a quota
-        /// for them.
-        PushedImages,
-        /// A project can have ids, groups and plans of its own in Marathon's API.
-        OwnIds,
-        /// A start by hand can be skipped during another run, and a job can be marked as successful.
-        ChronosRuns,
         /// A job that is started again makes up for no time of its schedules during its stop.
         StoppedSchedules,
         /// Each project has a share of the service ports that are chosen.
         PortShares,
         /// A request that may only create is refused if its name exists.
         CreateOnly,
-        /// The state stores which proxies can't resolve the host name of a node.
-        UnresolvedNodes,
     }
     // Release 0.6.0.
     6 => {

@@ -14,7 +14,6 @@ use crate::model::framework::{Disconnection, Framework, FrameworkInfo};
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{AllocId, JobId, ProjectName};
 use crate::model::time::Millis;
-use crate::state::format::Rule;
 use crate::state::projects::SpecOrigin;
 use crate::state::table::Change;
 use crate::state::{

@@ -21,7 +21,6 @@ use crate::model::pushed_image::{BlobDigest, ImageManifest, PushedImage, check_n
 use crate::model::quota::Measure;
 use crate::model::time::{Millis, Timestamp};
 use crate::model::work::{self, WorkMeter};
-use crate::state::format::Rule;
 use crate::state::table::Change;
 use crate::state::{ApplyContext, Command, Rejected, RejectedCode, Reply, State, cost};
 

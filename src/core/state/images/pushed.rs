@@ -6,12 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::ImagePins;
-use crate::replay::AgentFeature;
 use crate::model::image::{ImageUpdate, names_registry};
 use crate::model::job::{JobKind, JobSpec, TaskSpec};
 use crate::model::name::ProjectName;
 use crate::model::node::Node;
 use crate::model::pushed_image::PushedImage;
+use crate::replay::AgentFeature;
 use crate::state::{Job, JobChange, JobVersion, Rejected, RejectedCode, State};
 
 /// Pushed images by the name that a task has for them.

@@ -87,10 +87,13 @@ impl ApplyContext<'_> {
     fn apply_write(&mut self, write: &JobWrite) -> Result<(), Rejected> {
         // The request is atomic, so that it can't be spread over several entries.
         if self.state.has(Rule::BoundedWork) && self.work.used() > MARATHON_WORK_MS * MILLISECOND {
-            return Err(Rejected::new(RejectedCode::TooLarge, format!(
-                "the request would hold up all others for more than {MARATHON_WORK_MS} ms; change \
+            return Err(Rejected::new(
+                RejectedCode::TooLarge,
+                format!(
+                    "the request would hold up all others for more than {MARATHON_WORK_MS} ms; change \
                  fewer apps at once"
-            )));
+                ),
+            ));
         }
         self.expect_version(&write.job, write.if_version)?;
         let Some(TargetVersion { spec, declaration, change, leave }) = &write.after else {

@@ -12,7 +12,7 @@ use crate::limits::{PROJECT_RECEIVERS_MAX, PROJECT_SILENCES_MAX, RECEIVERS_MAX, 
 use crate::model::alert::{Alert, AlertId};
 use crate::model::certificate::RawBytes;
 use crate::model::name::{NodeName, ProjectName};
-use crate::model::notification::{Receiver, ReceiverId, ReceiverKind, Silence};
+use crate::model::notification::{Receiver, ReceiverId, Silence};
 use crate::model::time::Millis;
 use crate::model::work;
 use crate::restore_pause::PausedObject;

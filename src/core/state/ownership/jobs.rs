@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use super::{OwnershipTable, SeparationExceptions};
 use crate::limits::{CHECK_WORK_MS, PROJECT_NAMES_MAX};
-use crate::replay::AgentFeature;
 use crate::model::job::{JobSpec, TaskRuntime};
 use crate::model::name::{JobId, ProjectName};
 use crate::model::ownership::{ClusterName, NameClaim, NameKind, auth_jobs, names};
@@ -14,6 +13,7 @@ use crate::model::privileges::{
 };
 use crate::model::quota::{Measure, Quota};
 use crate::model::work::{self, WorkMeter};
+use crate::replay::AgentFeature;
 use crate::state::apply::ApplyContext;
 use crate::state::format::Rule;
 use crate::state::projects::SpecOrigin;
@@ -219,7 +219,9 @@ impl ApplyContext<'_> {
                     // Older agents make volumes without a label.
                     let unlabelled = *unlabelled.get_or_insert_with(|| {
                         self.work.add_each(self.state.nodes.len(), cost::SCAN);
-                        self.state.nodes().any(|node| AgentFeature::LabelsOwners.is_missing_on(node))
+                        self.state
+                            .nodes()
+                            .any(|node| AgentFeature::LabelsOwners.is_missing_on(node))
                     });
                     let owner = name.named_after().unwrap_or_else(|| spec.project.clone());
                     NameClaim::new(owner, adopts || external || unlabelled)

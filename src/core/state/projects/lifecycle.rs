@@ -193,10 +193,13 @@ impl ApplyContext<'_> {
         let count = rules.iter().filter(|rule| rule.has_pattern()).count();
         self.work.add_each(count, REQUEST_WORK_MAX / APPLIED_PATTERNS_MAX as u64);
         if self.state.has(Rule::BoundedWork) && count > APPLIED_PATTERNS_MAX {
-            return Err(Rejected::new(RejectedCode::TooLarge, format!(
-                "{field} has {count} regular expressions; the maximum is {APPLIED_PATTERNS_MAX} here: \
+            return Err(Rejected::new(
+                RejectedCode::TooLarge,
+                format!(
+                    "{field} has {count} regular expressions; the maximum is {APPLIED_PATTERNS_MAX} here: \
                  join some with |, or use in or =="
-            )));
+                ),
+            ));
         }
         Ok(())
     }

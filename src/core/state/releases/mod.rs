@@ -24,7 +24,6 @@ pub use self::status::{ReleaseDecision, ReleaseStatus, ReleasedJobStatus};
 pub use self::submit::{ReleaseReply, ReleaseSubmission, ReleasedVersion};
 pub use self::table::ReleaseTable;
 pub use self::undo::{UndoPlan, UndoRefusal, UndoTarget};
-use super::format::Rule;
 use super::table::Change;
 use super::{ApplyContext, Command, Rejected, Reply, State};
 use crate::model::job::JobSpec;

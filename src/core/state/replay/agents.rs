@@ -20,7 +20,8 @@ impl AgentFeature {
         if node.capabilities.is_some() {
             return false;
         }
-        let is_one_of = |releases: &[&str]| releases.iter().any(|one| node.version.starts_with(one));
+        let is_one_of =
+            |releases: &[&str]| releases.iter().any(|one| node.version.starts_with(one));
         match self {
             Self::LabelsOwners | Self::ListsVolumes => is_one_of(&["0.1.", "0.2."]),
             Self::MovesVolumes => is_one_of(&["0.1.", "0.2.", "0.3."]),

@@ -12,8 +12,7 @@ impl State {
         let limit = self.message_limit();
         let free = |max: u64, used: u64| (max * ENTRIES_QUOTA_PERCENT / 100).saturating_sub(used);
         let own = free(self.topic_quota(owner), self.topics.used_by(owner));
-        if count * TOPIC_ENTRY_BYTES > own.min(free(limit.max, limit.used))
-        {
+        if count * TOPIC_ENTRY_BYTES > own.min(free(limit.max, limit.used)) {
             return Err(self.topic_quota_error(owner, topic));
         }
         Ok(())

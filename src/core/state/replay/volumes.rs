@@ -1,13 +1,12 @@
 //! Volumes up to format 4.
 
+use crate::State;
 use crate::apply::ApplyContext;
-use crate::event::VolumeEvent;
 use crate::format::Rule;
 use crate::model::allocation::{Desired, StopReason};
 use crate::model::name::{JobId, NodeName};
-use crate::model::volume::VolumeId;
+use crate::model::volume::{VolumeEvent, VolumeId};
 use crate::volumes::CopyId;
-use crate::State;
 
 impl State {
     /// The node of a replica that has returned with it and was stopped then, which has no record.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::run::PendingRetries;
 use super::{Cell, Run};
-use crate::model::reason::{Reason, legacy};
+use crate::model::reason::{Reason, stored_text};
 use crate::model::run::{RunId, RunStatus, StepStatus};
 use crate::model::workflow::{OverlapPolicy, StepAction};
 use crate::state::apply::ApplyContext;
@@ -102,8 +102,11 @@ impl ApplyContext<'_> {
         {
             // The stored run keeps its results.
             self.state.runs.cache = cache;
-            let why = legacy::text(&why);
-            return Err(self.beyond_bound(format!("{id} can't start again: {why}")));
+            let why = stored_text::of(&why);
+            return Err(Rejected::new(
+                RejectedCode::TooLarge,
+                format!("{id} can't start again: {why}"),
+            ));
         }
         if !run.active() {
             run.trace = self.trace.or(run.trace);

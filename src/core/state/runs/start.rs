@@ -14,7 +14,7 @@ use crate::limits::{
 use crate::model::expression::Value;
 use crate::model::job::JobKind;
 use crate::model::name::JobId;
-use crate::model::reason::{Reason, legacy};
+use crate::model::reason::{Reason, stored_text};
 use crate::model::run::{RunId, RunStatus, StepStatus};
 use crate::model::schedule::RunTime;
 use crate::model::work;
@@ -147,7 +147,10 @@ impl ApplyContext<'_> {
         // A run that takes the place of others must not be refused because of them.
         let replaces = overlap == OverlapPolicy::Cancel && !earlier.is_empty();
         if !replaces && let Some(why) = self.project_is_full(&id.project, run.size()) {
-            return Err(Rejected::new(RejectedCode::TooLarge, format!("{id} can't start: {}", legacy::text(&why))));
+            return Err(Rejected::new(
+                RejectedCode::TooLarge,
+                format!("{id} can't start: {}", stored_text::of(&why)),
+            ));
         }
         if replaces {
             let why = Reason::OverlapReplaced;

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::run_time::{add_time, add_time_text};
 use super::start::RunRequest;
-use super::{Run, RunChange, RunVerb};
+use super::{Run, RunChange};
 use crate::model::access::Digest;
 use crate::model::expression::{LongNumbers, MeteredScope, Scope, Value, text};
 use crate::model::job::JobKind;

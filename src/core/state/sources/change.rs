@@ -2,13 +2,11 @@
 
 use std::sync::Arc;
 
-use super::{ItemContent, Source, SourceAction, SourceChange, SyncStep, WriteAction};
+use super::{Source, SourceAction, SourceChange};
 use crate::cluster_limits::ClusterLimit;
 use crate::format::Rule;
 use crate::limits::{MESSAGE_BYTES_MAX, PROJECT_SOURCES_MAX, SOURCE_HISTORY_KEPT, SOURCES_MAX};
 use crate::model::access::Role;
-use crate::model::job::JobSpec;
-use crate::model::quota::Measure;
 use crate::model::role::{RoleBinding, Subject};
 use crate::model::source::{
     AppliedCommit, SourceCommit, SourceEvent, SourceId, SourceReport, SourceSpec, SourceSuspension,

@@ -21,6 +21,7 @@ mod topic;
 
 pub use self::batch::{Lease, TopicOp, TopicOutcome};
 pub use self::change::{PutMode, SubscriptionConflict, TopicChange};
+pub(crate) use self::quota::ENTRIES_QUOTA_PERCENT;
 pub use self::quota::TopicLimit;
 pub use self::subscription::Subscription;
 pub use self::table::TopicTable;

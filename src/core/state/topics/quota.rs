@@ -23,7 +23,7 @@ use crate::model::share::SharedLimit;
 use crate::model::topic::{OnFull, TopicError, TopicErrorKind};
 
 /// Entries may exceed the quota this far, so that a full project can still be consumed.
-const ENTRIES_QUOTA_PERCENT: u64 = 150;
+pub(crate) const ENTRIES_QUOTA_PERCENT: u64 = 150;
 /// From here on, a limit has a warning and an alert.
 const NEARLY_FULL_PERCENT: u64 = 80;
 

@@ -9,7 +9,6 @@ use super::table::{CopyId, CopyStatus, VolumeCopy};
 use crate::model::allocation::{Allocation, Grant};
 use crate::model::name::{NodeName, ProjectName};
 use crate::model::volume::{CopyMark, VolumeId};
-use crate::state::format::Rule;
 use crate::state::{ApplyContext, State};
 
 /// The last mark that was reported of a copy.

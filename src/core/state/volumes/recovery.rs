@@ -12,9 +12,9 @@ use crate::model::allocation::{AllocStatus, Allocation, Desired, StopReason};
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{JobId, NodeName};
 use crate::model::node::{NodeSpec, NodeState};
-use crate::replay::AgentFeature;
 use crate::model::reason::Reason;
 use crate::model::volume::VolumeGrant;
+use crate::replay::AgentFeature;
 use crate::state::format::Rule;
 use crate::state::table::Table as _;
 use crate::state::{ApplyContext, Job, State, cost};
@@ -72,8 +72,7 @@ impl State {
         if !self.has(Rule::CopyHandovers) {
             return BTreeSet::new();
         }
-        let absent =
-            self.nodes().filter(|one| one.state != NodeState::Ready && lists_volumes(one));
+        let absent = self.nodes().filter(|one| one.state != NodeState::Ready && lists_volumes(one));
         absent.map(|node| node.name.clone()).collect()
     }
 

@@ -6,10 +6,10 @@
 
 use std::sync::Arc;
 
-use super::recovery::lists_volumes;
 use super::binding::{Replica, VolumeWait};
 use super::change::FoundVolume;
 use super::history::{CopyEnd, CopyOriginKind, FormerCopy};
+use super::recovery::lists_volumes;
 use super::table::{CopyId, CopyStatus, Volume, VolumeCopy, VolumeTable};
 use crate::model::name::{NodeName, ProjectName};
 use crate::model::node::NodeState;

@@ -15,7 +15,6 @@ use crate::model::allocation::{
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::JobId;
 use crate::model::volume::{VolumeId, VolumeUse};
-use crate::model::volume_move::{MoveMembers, MoveOrder};
 use crate::model::workflow::StepAction;
 use crate::model::writers::{WriteMount, WriterPolicy};
 use crate::state::format::Rule;

@@ -31,7 +31,7 @@ use crate::limits::{
     ZK_IMPORT_NAME_BYTES_MAX, ZK_IMPORTS_MAX, ZK_PORT_NAME_BYTES_MAX, ZK_PORTS_SEEN_MAX,
     ZK_SESSION_GRACE_MS_MAX, ZK_SOURCE_SETTINGS_BYTES_MAX,
 };
-use crate::model::reason::{Reason, legacy};
+use crate::model::reason::{Reason, stored_text};
 use crate::model::time::{Millis, Timestamp};
 use crate::state::apply::ApplyContext;
 use crate::state::format::{FORMAT, Rule};
@@ -648,7 +648,7 @@ impl ApplyContext<'_> {
         {
             let message = format!(
                 "{name} has stopped: {}. Start it again with --again, which copies anew, or abort it",
-                legacy::text(&stopped.status.reason)
+                stored_text::of(&stopped.status.reason)
             );
             return Err(refuse(RejectedCode::Conflict, message));
         }

@@ -78,7 +78,7 @@ pub(crate) async fn run(args: PlanArgs, context: &Context) -> Outcome {
     if args.remove_orphans {
         removes = orphans(application.as_ref(), &files, true, context).await?;
     }
-    guard_files(&mut files, application.as_ref(), &args.project, context).await?;
+    guard_files(&mut files, application.as_ref(), context).await?;
     let submission = Submission {
         files: &files,
         project: &args.project,

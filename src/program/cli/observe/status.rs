@@ -13,7 +13,7 @@ use crate::jobs::deploy;
 use crate::jobs::{runs, source};
 use crate::model::image::short;
 use crate::model::name::JobId;
-use crate::model::reason::legacy;
+use crate::model::reason::search;
 use crate::model::time::Millis;
 use crate::output::escapes::plain;
 use crate::output::format::{
@@ -468,11 +468,11 @@ pub(crate) fn why_failed(
         text.push_str(&format!("  {}\n", printable(line)));
     }
     if let Some(code) =
-        failure.exit_code.filter(|code| !legacy::mentions_exit_code(&failure.error, *code))
+        failure.exit_code.filter(|code| !search::mentions_exit_code(&failure.error, *code))
     {
         text.push_str(&format!("  {}\n", describe_exit(code)));
     }
-    if failure.oom_killed && !legacy::mentions_memory(&failure.error) {
+    if failure.oom_killed && !search::mentions_memory(&failure.error) {
         text.push_str("  killed: out of memory\n");
     }
     text.push_str(&output_of(failure.output_tail.lines()));

@@ -143,7 +143,7 @@ pub(crate) async fn remove_backup_snapshot(
     }
     let action = BackupAction::Uncount(snapshot.short_id().to_owned(), snapshot.at);
     context.propose_internal(action.on(&plan.id)).await.map_err(Problem::from)?;
-    let listed = Some(all.into_iter().map(|one| one.id).collect());
+    let listed = all.into_iter().map(|one| one.id).collect();
     repository
         .run(WorkerTask::Forget(snapshot.id.clone(), listed), None)
         .await

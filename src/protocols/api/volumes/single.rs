@@ -243,17 +243,10 @@ impl VolumeTarget {
         if is_used || !state.lost_copies(&id).is_empty() {
             return None;
         }
-        if let Some(command) = state.use_command(&id.copy(copy.number), self.node.name.as_str()) {
-            return Some(format!(
-                "the jobs of volume {} stay with their data on {other}; to give them this copy: \
-                 {command}",
-                self.volume.name
-            ));
-        }
         Some(format!(
-            "the jobs of volume {} stay with their data on {other} until their constraints say \
-             otherwise; see: orch help volumes",
-            self.volume.name
+            "the jobs of volume {} stay with their data on {other}; to give them this copy: {}",
+            self.volume.name,
+            state.use_command(&id.copy(copy.number), self.node.name.as_str())
         ))
     }
 
@@ -360,8 +353,8 @@ pub(crate) async fn remove_volume(
     if target.is_some()
         && let Some(record) = catalog.state.volumes().get(&id)
         && let Some(source) = record.sender_of(&copy)
-        && let Some(command) = catalog.state.use_command(&id.copy(copy.number), "NODE")
     {
+        let command = catalog.state.use_command(&id.copy(copy.number), "NODE");
         let why = format!(
             "volume {name} on {node} may have the newest data, since a move has sent it there from \
              {}; first choose the copy to continue with: {command}",
@@ -482,10 +475,9 @@ pub(crate) async fn reset_volume(
         .find(|copy| !copies.contains(copy) && !waiting.clone().any(|user| user.has(copy)));
     if let (Some(spare), None) = (spare, &only) {
         let command = state.use_command(&id.copy(spare.number), spare.node.as_str());
-        let advice = command.unwrap_or_else(|| format!("add --node {}", copies[0].node));
         return Err(Problem::conflict(format!(
             "volume {name} has another copy on {}, so that its jobs would not start empty; to \
-             continue with that: {advice}",
+             continue with that: {command}",
             spare.node
         ))
         .into());

@@ -19,7 +19,7 @@ use crate::jute::txn::begins_epoch;
 use crate::limits::ZK_UNVERIFIED_MS;
 use crate::migrate::zookeeper::chunks::{TransactionChunker, chunk_of};
 use crate::migrate::zookeeper::link::LiveSource;
-use crate::model::reason::legacy;
+use crate::model::reason::stored_text;
 use crate::model::time::Millis;
 use crate::state::znodes::{TreeComparison, ZkImportPhase, ZkImportStatus, ZkImportStep};
 use crate::state::{Command, Rejected, RejectedCode, Request, State};
@@ -276,7 +276,7 @@ impl MigrationDriver<'_> {
         let proven = import.status.proven;
         // Chunks of an earlier attempt may still arrive, even if none has yet.
         let why = match import.status.next_chunk {
-            0 => legacy::text(&import.status.reason),
+            0 => stored_text::of(&import.status.reason),
             _ => "the copy was interrupted before it was complete".to_owned(),
         };
         drop(view);

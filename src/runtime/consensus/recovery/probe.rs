@@ -14,7 +14,7 @@ use crate::consensus::channels::Channels;
 use crate::consensus::grpc_peers::GrpcPeers;
 use crate::consensus::peers::{CallError, PeerCall, PeerReply, PeerStatus, Peers as _};
 use crate::env::Env;
-use crate::model::reason::legacy;
+use crate::model::reason::search;
 use crate::net::{OtherClusterError, all_addresses};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -57,7 +57,7 @@ impl RecoveryPlan {
         for (addr, answer) in addresses.into_iter().zip(answers) {
             match answer {
                 Ok(PeerReply::Status(status)) => refusals.extend(self.refusal(addr, *status)),
-                Err(CallError::Refused(why)) if legacy::is_other_cluster(&why) => {}
+                Err(CallError::Refused(why)) if search::is_other_cluster(&why) => {}
                 Err(
                     CallError::Refused(why) | CallError::Retired(why) | CallError::Superseded(why),
                 ) => {

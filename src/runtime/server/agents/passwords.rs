@@ -18,7 +18,7 @@ use crate::model::alert::Alert;
 use crate::model::allocation::{AllocReport, Allocation};
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{JobId, JobName};
-use crate::model::reason::{Reason, legacy};
+use crate::model::reason::{Reason, search};
 use crate::model::run::{RunId, RunStatus};
 use crate::model::time::Timestamp;
 use crate::model::workflow::StepAction;
@@ -62,7 +62,7 @@ fn has_values_since(state: &State, id: &JobId, at: Timestamp) -> bool {
 
 /// Replaces a reported text, except for the agent's own words at its beginning.
 fn withhold(text: &mut String) {
-    let own = legacy::own_clauses(text).len();
+    let own = search::own_clauses(text).len();
     if own < text.len() {
         text.truncate(own);
         text.extend([if own == 0 { "" } else { " " }, HIDDEN]);

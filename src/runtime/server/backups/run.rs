@@ -207,7 +207,7 @@ impl BackupAttempt<'_> {
         let cluster = Some(state.cluster_id());
         // The format may have risen during the run.
         let plan = state.backup_plans().get(&self.plan.id).map_or(self.plan, |plan| &**plan);
-        let is_guest = state.is_backup_guest(plan);
+        let is_guest = plan.expiry.is_guest;
         BackupSnapshot {
             backup,
             at,

@@ -10,8 +10,8 @@ use tokio::time::Instant;
 
 use super::images::require_images;
 use super::inspection::{
-    MoveInspection, check_containers, check_writers, empty_leftovers, id_of, inspect_move,
-    is_anonymous_member, marked_volumes_on, volumes_on,
+    check_containers, empty_leftovers, id_of, inspect_move, is_anonymous_member, marked_volumes_on,
+    volumes_on,
 };
 use super::listings::newest_mark;
 use super::staging::{end_staged, ending_requests, exchange_staged, staged_by};
@@ -93,7 +93,7 @@ pub(super) async fn run(
     let prepared = MoveAttempt { agents, attempt, one, size, pass, counts: Default::default() };
     tokio::select! {
         biased;
-        done = prepared.copy_and_switch(&found) => done?,
+        done = prepared.copy_and_switch() => done?,
         failed = prepared.report() => return failed,
     }
     let staged = staged_by(&attempt.state(), &prepared.one);
@@ -102,7 +102,7 @@ pub(super) async fn run(
 }
 
 impl MoveAttempt<'_> {
-    async fn copy_and_switch(&self, found: &[MoveInspection]) -> Result<(), OperationError> {
+    async fn copy_and_switch(&self) -> Result<(), OperationError> {
         let VolumeMove { order, members, .. } = &self.one;
         let mut fetched = Vec::new();
         self.fetch_images(&mut fetched).await?;
@@ -133,8 +133,6 @@ impl MoveAttempt<'_> {
         let switch = self.switch_step().await?;
         check_still_free(&self.attempt.state(), order, members)
             .map_err(|error| OperationError::Failed(error.to_string()))?;
-        // Another service may have been submitted since the inspection.
-        check_writers(&self.attempt.state(), order, members, found)?;
         self.step(switch).await
     }
 

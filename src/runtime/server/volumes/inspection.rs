@@ -21,21 +21,6 @@ use crate::{OperationError, SessionOpener};
 pub struct MoveInspection {
     pub source: MoveSource,
     pub facts: VolumeFacts,
-    /// It has a database, or only the new node's agent would be able to tell.
-    may_have_database: bool,
-}
-
-/// Refuses a move after which another service could be the writer of a volume.
-pub(super) fn check_writers(
-    state: &State,
-    order: &MoveOrder,
-    members: &MoveMembers,
-    found: &[MoveInspection],
-) -> Result<(), OperationError> {
-    let refusal = found.iter().find_map(|one| {
-        state.rival_writer_refusal(order, members, &one.source.volume, one.may_have_database)
-    });
-    refusal.map_or(Ok(()), |why| Err(OperationError::Failed(why)))
 }
 
 pub(super) fn id_of(volume: &EngineVolume) -> VolumeId {
@@ -179,10 +164,8 @@ pub async fn inspect_move(
         let replica = source.job.parse().ok().zip(source.replica);
         let identity = found_volume(source, order.project.clone()).identity;
         let source = MoveSource { volume, identity, replica };
-        let may_have_database = facts.has_database.unwrap_or(there.has_database.is_some());
-        all.push(MoveInspection { source, facts, may_have_database });
+        all.push(MoveInspection { source, facts });
     }
-    check_writers(state, order, members, &all)?;
     Ok(all)
 }
 

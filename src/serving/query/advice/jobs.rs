@@ -3,7 +3,7 @@
 use crate::model::autoscale::ScalingSignal;
 use crate::model::job::{JobKind, TaskSpec};
 use crate::model::quota::Measure;
-use crate::model::reason::legacy;
+use crate::model::reason::search;
 use crate::model::resources::ResourceRequest;
 use crate::query::advice::windows::{
     WindowSeries, Windows, format_days, format_saving, too_little_history,
@@ -208,7 +208,7 @@ impl JobAdvisor {
         let reported = job
             .incidents()
             .filter(|one| one.oom_kills > 0 && millis(one.reported_at) > self.windows.start)
-            .filter(|one| one.last.task == task.name && legacy::mentions_memory(&one.last.reason))
+            .filter(|one| one.last.task == task.name && search::mentions_memory(&one.last.reason))
             .filter_map(|one| resources_in(job.version(one.last.version)?, task)?.memory);
         measured.chain(reported).max()
     }

@@ -11,7 +11,6 @@ fn running(more: &str) -> (Cluster, JobId) {
     let mut cluster = Cluster::new(0);
     let mut spec = Node::example("n0").spec;
     spec.version = "0.4.0".into();
-    spec.attributes.insert(crate::model::node::NodeSpec::OPTIONS.into(), "yes".into());
     cluster.apply(Command::RegisterNode { spec });
     let volumes = "volumes: [{ type: volume, target: /d }]";
     let id = cluster.submit(&format!("job: db\nreplicas: 1\nimage: db:1\n{volumes}\n{more}"));

@@ -141,7 +141,7 @@ pub(crate) fn return_advice(state: &State, node: &NodeName, named: &VolumeId) ->
         // An anonymous volume follows the named ones of its application.
         return None;
     }
-    let command = state.use_command(named, node.as_str())?;
+    let command = state.use_command(named, node.as_str());
     let known = state.node(node)?;
     if known.eligible && known.drain.is_none() {
         Some(command)

@@ -64,9 +64,9 @@ fn waits_for_data(state: &State, id: &JobId, spec: &JobSpec, mount: &VolumeUse) 
             && !state.copy_status(volume, copy).is_gone()
             && !volume.is_assigned(copy)
     });
-    let choice = allowed.and_then(|copy| {
-        let command = state.use_command(&mount.id.copy(copy.number), copy.node.as_str())?;
-        Some(format!("continue with the copy on {}: {command}", copy.node))
+    let choice = allowed.map(|copy| {
+        let command = state.use_command(&mount.id.copy(copy.number), copy.node.as_str());
+        format!("continue with the copy on {}: {command}", copy.node)
     });
     let remedy = choice.unwrap_or_else(|| {
         let project = state.volume_project(&mount.id);

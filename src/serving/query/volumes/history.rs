@@ -146,7 +146,7 @@ fn outdated_warning(
          the cluster was restored or recovered, and may not know of a move back; to use it: {}",
         id.copy_name(copy.number),
         copy.node,
-        state.use_command(&id.copy(copy.number), copy.node.as_str())?
+        state.use_command(&id.copy(copy.number), copy.node.as_str())
     ))
 }
 

@@ -156,10 +156,9 @@ fn unmounted(state: &State, id: &VolumeId, copy: &CopyId) -> Option<String> {
 fn scattered(state: &State, id: &VolumeId, volume: &Volume) -> Option<String> {
     volume.is_scattered().then(|| {
         let command = state.use_command(id, "NODE");
-        let advice = command.as_deref().unwrap_or("placement.require: [\"node.name == NODE\"]");
         format!(
             "volume {} was on several nodes before the upgrade, so that each run may get another \
-             copy; choose one with {advice}",
+             copy; choose one with {command}",
             id.name
         )
     })
@@ -224,7 +223,6 @@ pub(crate) fn of_job(state: &State, id: &JobId, job: &Job) -> (Vec<JobVolume>, V
             warnings.extend(second_writer(state, job.spec(), &mount.id));
         }
         warnings.extend(own.iter().find_map(|copy| lost_copy_advice(state, &mount.id, copy)));
-        warnings.extend(own.iter().find_map(|copy| unchecked(state, &mount.id, copy)));
         warnings.extend(own.iter().find_map(|copy| incomplete(state, &mount.id, copy)));
         rows.extend(own.into_iter().take(SHOWN).map(|copy| {
             JobVolume {

@@ -19,7 +19,8 @@ use crate::state::variables::VariableChange;
 fn limits_are_applied_as_released() {
     for format in 3..=FORMAT_MIN {
         let mut results = String::new();
-        let scenarios = [("events", events as fn(&mut Log)), ("failures", failures), ("shares", shares)];
+        let scenarios =
+            [("events", events as fn(&mut Log)), ("failures", failures), ("shares", shares)];
         for (name, write) in scenarios {
             let mut log = Log { state: empty(format), now: Timestamp(1_700_000_000_000), work: 0 };
             write(&mut log);
@@ -113,7 +114,8 @@ impl Log {
 
     fn start(&mut self, job: &str) {
         let trigger = [("kind".to_owned(), Value::from("hand"))].into();
-        let start = RunChange::Start { job: id(job), inputs: BTreeMap::new(), trigger, by: "ann".into() };
+        let start =
+            RunChange::Start { job: id(job), inputs: BTreeMap::new(), trigger, by: "ann".into() };
         self.apply(Command::ChangeRuns(Box::new(start)));
     }
 

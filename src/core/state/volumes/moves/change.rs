@@ -14,7 +14,6 @@ use crate::model::volume_move::{
 };
 use crate::model::volume_survey::VolumeSurvey;
 use crate::state::allocations::truncate;
-use crate::state::format::Rule;
 use crate::state::volumes::{CopyChoice, CopyId, ListedMark, VolumeChange, job_in_words};
 use crate::state::{ApplyContext, Command, Event, Rejected, RejectedCode, Reply, cost};
 
@@ -80,19 +79,7 @@ pub enum MoveStep {
     MarkedSwitch(MoveProgress, Vec<(VolumeId, u64)>),
 }
 
-impl MoveChange {
-    /// The rule that a server needs to apply it.
-    pub(in crate::volumes) fn rule(&self) -> Rule {
-        match self {
-            Self::Start(order) if order.replica.is_some() => Rule::AnonymousMoves,
-            Self::Start(order) if order.overwrite => Rule::StagedCopies,
-            Self::Survey { .. } => Rule::AnonymousMoves,
-            Self::Step { step: MoveStep::Undo(_) | MoveStep::SwitchBack, .. } => Rule::UndoneMoves,
-            Self::Step { step: MoveStep::MarkedSwitch(..), .. } => Rule::CopyMarks,
-            _ => Rule::VolumeRecords,
-        }
-    }
-}
+impl MoveChange {}
 
 impl MoveStep {
     /// As a step of a move in its current epoch.

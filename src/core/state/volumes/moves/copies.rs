@@ -8,7 +8,6 @@ use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::limits::OUTDATED_COPY_KEPT_MS;
-use crate::replay::AgentFeature;
 use crate::model::name::{AllocId, JobId, NodeName};
 use crate::model::node::NodeState;
 use crate::model::time::{Millis, Timestamp};
@@ -17,6 +16,7 @@ use crate::model::volume_move::{
     InactiveCopy, InactiveStatus, MoveMembers, MoveOrder, MovePhase, MoveSource, MovedVolume,
     OutdatedTarget, StagedOutcome, VolumeMove,
 };
+use crate::replay::AgentFeature;
 use crate::state::format::Rule;
 use crate::state::volumes::{
     CopyId, CopyOriginKind, CopyStatus, FoundVolume, VolumeCopy, VolumeTable,
@@ -138,7 +138,10 @@ impl State {
             OutdatedTarget::OldFormat
         } else if order.overwrite {
             OutdatedTarget::GivenUp
-        } else if self.node(&order.to).is_some_and(|node| !AgentFeature::StagesCopies.is_missing_on(node)) {
+        } else if self
+            .node(&order.to)
+            .is_some_and(|node| !AgentFeature::StagesCopies.is_missing_on(node))
+        {
             OutdatedTarget::Kept
         } else {
             OutdatedTarget::OldAgent

@@ -5,7 +5,7 @@ use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::Failure;
 use crate::jobs::plan::change_lines;
-use crate::model::reason::legacy;
+use crate::model::reason::search;
 use crate::model::source::{SourceId, short_commit};
 use crate::output::format::{age, age_or_dash, job_name, or_dash, printable};
 use crate::output::{Cell, Output, warn};
@@ -64,7 +64,7 @@ pub(super) fn section(headers: &[&str], rows: Vec<Vec<Cell>>, output: &Output) -
 
 pub(super) fn summary(row: &SourceRow) -> String {
     let SourceRow { project, name, state, message, .. } = row;
-    printable(&if legacy::begins_with_state(message, state.as_str()) {
+    printable(&if search::begins_with_state(message, state.as_str()) {
         format!("source {project}/{name} {message}")
     } else {
         format!("source {project}/{name} {state}: {message}")
@@ -131,7 +131,7 @@ fn describe(status: &SourceStatus, output: &Output) -> String {
     let others = status
         .problems
         .iter()
-        .filter(|problem| !legacy::mentions_problem(&row.message, &problem.text));
+        .filter(|problem| !search::mentions_problem(&row.message, &problem.text));
     text.extend(others.map(problem_line));
     text.push_str(&format!("git: {}\n", settings(status)));
     let roles = or_dash(status.roles.join(", "));

@@ -62,7 +62,6 @@ impl Scenario {
     fn register(&mut self, name: &str) {
         let mut spec = Node::example(name).spec;
         spec.version = "0.3.0".into();
-        spec.attributes.insert(crate::model::node::NodeSpec::OPTIONS.into(), String::new());
         self.apply(Command::RegisterNode { spec });
     }
 

@@ -18,7 +18,7 @@ use crate::backups::before::{self, BeforeCommandError};
 use crate::limits::BACKUP_CHANGES_KEPT;
 use crate::model::backup::{BackupReport, BackupScope};
 use crate::model::name::JobId;
-use crate::model::reason::legacy;
+use crate::model::reason::search;
 use crate::rpc::backup::WorkerProgress;
 use crate::rpc::v1::VolumeRequest;
 use crate::state::backups::BackupSource;
@@ -303,7 +303,7 @@ impl BackupAttempt<'_> {
         error: BackupRunError,
     ) -> BackupRunError {
         let text = error.to_string();
-        let Some(cause) = legacy::before_live_advice(&text) else { return error };
+        let Some(cause) = search::before_live_advice(&text) else { return error };
         let name = self.largest(group).await.unwrap_or("NAME");
         BackupRunError::WithRemedy(format!(
             "{cause}{} --live-volume {name}, which is only safe if its files don't change; or leave \
