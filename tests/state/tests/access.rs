@@ -380,12 +380,12 @@ fn the_bytes_of_access_are_pinned() {
     assert_eq!(bytes_of(&read), bytes_of(&state));
 }
 
-pub(super) fn by_secret(name: &str, key: u8) -> Command {
+fn by_secret(name: &str, key: u8) -> Command {
     let member = member(MemberRole::Agent, name);
     change(AccessChange::AdmitBySecret { member, key: Digest([key; 32]) })
 }
 
-pub(super) fn declare(secret: u8) -> Command {
+fn declare(secret: u8) -> Command {
     change(AccessChange::DeclareToken { digest: Digest([secret; 32]) })
 }
 

@@ -11,13 +11,13 @@ fn shop() -> HostPattern {
     "shop.example".parse().unwrap()
 }
 
-pub(super) fn order(host: &str, bytes: usize) -> CertificateChange {
+fn order(host: &str, bytes: usize) -> CertificateChange {
     let order =
         AcmeOrder { url: "u".repeat(bytes), sealed_key: RawBytes(vec![1]), challenge: None };
     CertificateChange::SetOrder(host.parse().unwrap(), Some(order))
 }
 
-pub(super) fn failed() -> CertificateChange {
+fn failed() -> CertificateChange {
     let reason = "no".to_owned();
     let again_at = Timestamp(9);
     CertificateChange::Failed(IssuanceFailure { host: shop(), attempts: 1, reason, again_at })

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use crate::Command;
 use crate::alerts::AlertChange;
 use crate::model::alert::{Alert, AlertId, Rule, RuleFile, RuleGroup};
 use crate::model::time::Timestamp;
+use crate::{Command, State};
 
 /// One change of each kind, about one rule of a file.
 pub(super) fn changes(rule: u64) -> Vec<Command> {

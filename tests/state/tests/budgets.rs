@@ -19,7 +19,7 @@ pub(super) fn set(limit: Option<u64>) -> Command {
         .into()
 }
 
-pub(super) fn raise() -> Command {
+fn raise() -> Command {
     let run = RunId { job: id("web"), number: 1 };
     let limits = parse_usage("cost=3").0;
     BudgetChange::Raise { run, step: None, limits, by: "ann".to_owned() }.into()

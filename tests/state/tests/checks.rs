@@ -11,7 +11,7 @@ use crate::model::deployment::DeploymentId;
 use crate::model::time::Millis;
 use crate::{Command, codec, snapshot};
 
-pub(super) fn submit(version: u32) -> Command {
+fn submit(version: u32) -> Command {
     let text = format!(
         "{{ job: j0, image: 'a:{version}', replicas: 1, update: {{ canary: 1, steps: [{{ check: 5m }}, \
          {{ traffic: 5% }}, {{ pause: 1m }}, {{ pause: manual }}], checks: {{ errors: 1%, job: j1 }} }} }}"
@@ -21,7 +21,7 @@ pub(super) fn submit(version: u32) -> Command {
 }
 
 /// One command for each decision.
-pub(super) fn changes(deployment: u64, round: u64) -> [Command; 7] {
+fn changes(deployment: u64, round: u64) -> [Command; 7] {
     let old = VersionFigures { requests: 9, errors: 1, p95_micros: Some(800), restarts: 0 };
     let report = Some(CanaryReport {
         step: 1,

@@ -23,13 +23,13 @@ pub(super) fn subscribe(id: Option<&str>) -> Command {
         .into()
 }
 
-pub(super) fn launch(epoch: u64, task: &str) -> Command {
+fn launch(epoch: u64, task: &str) -> Command {
     let spec = spec("my-batch", JobKind::once(None), "true");
     let tasks = vec![TaskLaunch { id: task.into(), node: "n1".parse().unwrap(), spec }];
     FrameworkChange::Launch { job: id("my-batch"), epoch, tasks }.into()
 }
 
-pub(super) fn acknowledge(alloc: u64) -> Command {
+fn acknowledge(alloc: u64) -> Command {
     FrameworkChange::Acknowledge { alloc: AllocId(alloc) }.into()
 }
 

@@ -77,14 +77,6 @@ fn web_exactly(number: u8) -> Command {
     submit_with("job: web\nimage: app\nreplicas: 1\n", Some(update))
 }
 
-/// Commands that need format 5.
-pub(super) fn examples() -> Vec<Command> {
-    let touch = ImageChange::Touch { project: project(), digests: vec![digest(0)] };
-    let others =
-        [touch.into(), release(1), remove("app", true), expire(), quota(100), web_exactly(1)];
-    push("app", 1).into_iter().chain(others).collect()
-}
-
 pub(super) fn arb_change() -> impl Strategy<Value = Command> {
     (0..9_u8, 0..2_u8).prop_map(|(what, number)| match what {
         0 | 1 => reserve(number, 10),

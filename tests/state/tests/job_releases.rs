@@ -83,17 +83,6 @@ fn standby(state: &State, name: &str) -> Option<u64> {
     state.job(&id(name)).unwrap().spec().expose.values().next().unwrap().standby
 }
 
-/// One command of each kind.
-pub(super) fn examples() -> Vec<Command> {
-    let jobs = [("j2".parse().unwrap(), RemovalCause::Capacity)].into();
-    vec![
-        release(&[service("j0", 1), service("j1", 2)], &["j2"]),
-        ReleaseChange::Remove { release: numbered(1), jobs }.into(),
-        ReleaseChange::End(numbered(1)).into(),
-        undo(1),
-    ]
-}
-
 pub(super) fn arb_change() -> impl Strategy<Value = Command> {
     (0..4_u8, 1..4_u64, 0..3_u8).prop_map(|(kind, number, job)| {
         let name = |offset: u8| format!("j{}", (job + offset) % 3);

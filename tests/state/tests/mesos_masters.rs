@@ -11,12 +11,12 @@ use crate::testing;
 use crate::znodes::{ZkBatch, ZkCaller, ZkImportStep, ZkRequest};
 use crate::{Command, RejectedCode, State, snapshot};
 
-pub(super) fn publish(parent: &str, term: u8) -> Command {
+fn publish(parent: &str, term: u8) -> Command {
     let znode = MasterZnode { parent: parent.into(), data: format!(r#"{{"id":"orch-{term}"}}"#) };
     MesosMasterChange::SetZnode(Some(znode)).into()
 }
 
-pub(super) fn address(port: Option<u8>) -> Command {
+fn address(port: Option<u8>) -> Command {
     MesosMasterChange::SetAddress("s1".parse().unwrap(), port.map(|port| format!("a:{port}")))
         .into()
 }

@@ -103,7 +103,7 @@ fn resize(if_version: u64) -> Command {
 }
 
 /// Leaves a row of each kind.
-pub(super) fn commands() -> Vec<Command> {
+fn commands() -> Vec<Command> {
     let mut all = vec![
         Command::RaiseFormat { format: 3 },
         register_old("n0"),

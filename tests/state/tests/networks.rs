@@ -19,14 +19,14 @@ fn node(number: u8) -> NodeName {
     format!("n{number}").parse().unwrap()
 }
 
-pub(super) fn member() -> JobSpec {
+fn member() -> JobSpec {
     let text =
         "{ job: db, image: a, replicas: 1, networks: { n: { scope: cluster, allow: [b/c] } } }";
     jobfile::read(text, Format::Yaml).unwrap().remove(0)
 }
 
 /// Sets a range of four blocks, gives a node a block and a key, and releases.
-pub(super) fn changes(number: u8, key: u8) -> Vec<Command> {
+fn changes(number: u8, key: u8) -> Vec<Command> {
     let tunnel = Tunnel { port: 7402, key: [key; 32], next_key: Some([key + 100; 32]) };
     let all = [
         NetworkEdit::SetRange("10.5.0.0/22".parse().unwrap()),
@@ -39,7 +39,7 @@ pub(super) fn changes(number: u8, key: u8) -> Vec<Command> {
 }
 
 /// Gives a job an address in that range, releases it, and drops a key.
-pub(super) fn later_changes(number: u8, last: u8) -> Vec<Command> {
+fn later_changes(number: u8, last: u8) -> Vec<Command> {
     let job: JobId = format!("j{number}").parse().unwrap();
     let all = [
         NetworkEdit::AssignService(job.clone(), [10, 5, 3, last].into()),
@@ -50,7 +50,7 @@ pub(super) fn later_changes(number: u8, last: u8) -> Vec<Command> {
 }
 
 /// Gives a job's further replica an address in that range, and releases it.
-pub(super) fn replica_changes(number: u8, replica: u32, last: u8) -> Vec<Command> {
+fn replica_changes(number: u8, replica: u32, last: u8) -> Vec<Command> {
     let job: JobId = format!("j{number}").parse().unwrap();
     let all = [
         NetworkEdit::AssignReplica(job.clone(), replica, [10, 5, 3, last].into()),
@@ -60,7 +60,7 @@ pub(super) fn replica_changes(number: u8, replica: u32, last: u8) -> Vec<Command
 }
 
 /// Leases an address to a command; then ends the command and releases its address.
-pub(super) fn command_changes(number: u8, id: u64) -> Vec<Command> {
+fn command_changes(number: u8, id: u64) -> Vec<Command> {
     let id = AllocId::of_command(id);
     let start = NetworkEdit::StartCommand(node(number), id, "db".parse().unwrap());
     let end = NetworkEdit::EndCommand(node(number), id);

@@ -17,7 +17,7 @@ pub(super) fn parent() -> SourceId {
     SourceId::parse_relative(&Default::default(), "shop").unwrap()
 }
 
-pub(super) fn create_like() -> Command {
+fn create_like() -> Command {
     let like = parent().project;
     let by = "ann".into();
     let change = ProjectChange::CreateLike { like, edit: Box::default(), inactive: false, by };

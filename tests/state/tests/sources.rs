@@ -9,7 +9,7 @@ use super::{bytes_of, id, of_format, run, service};
 use crate::model::source::{ItemKey, SourceCommit, SourceId, SourceSpec, SyncRecord, SyncState};
 use crate::sources::{ItemContent, ItemWrite, SourceAction, SyncFence, SyncStep, WriteAction};
 use crate::testing;
-use crate::{Command, State, snapshot};
+use crate::{Command, State, format, snapshot};
 
 /// Puts a source (0), syncs a commit in `epoch` (1 to 4), and four ways to interrupt that.
 pub(super) fn changes(epoch: u64) -> Vec<Command> {
@@ -35,23 +35,10 @@ pub(super) fn changes(epoch: u64) -> Vec<Command> {
     all.map(|action| action.on(&source)).into()
 }
 
-pub(super) fn later_changes(epoch: u64) -> Vec<Command> {
+fn later_changes(epoch: u64) -> Vec<Command> {
     let source = SourceId::parse_relative(&Default::default(), "shop").unwrap();
     let all = [SyncStep::Wait(vec!["web".parse().unwrap()]), SyncStep::Revoke("gone".into())];
     all.map(|step| SourceAction::Step(SyncFence { term: 1, epoch }, step).on(&source)).into()
-}
-
-/// Marks a job as one that is pruned last.
-pub(super) fn leave() -> Command {
-    let source = SourceId::parse_relative(&Default::default(), "shop").unwrap();
-    let write = ItemWrite::removal(ItemKey::Job(id("web").name), WriteAction::Leave(None));
-    SourceAction::Step(SyncFence { term: 1, epoch: 3 }, SyncStep::Write(1, vec![write])).on(&source)
-}
-
-/// Records what a head contains.
-pub(super) fn read_head() -> Command {
-    let source = SourceId::parse_relative(&Default::default(), "shop").unwrap();
-    SourceAction::Step(SyncFence { term: 1, epoch: 3 }, SyncStep::Read(Arc::default())).on(&source)
 }
 
 pub(super) fn arb_change() -> impl Strategy<Value = Command> {

@@ -56,15 +56,15 @@ pub(super) fn keyed(key: &str) -> Message {
     Message { key: Some(key.into()), body: "x".into(), ..Message::default() }
 }
 
-pub(super) fn pull_op() -> TopicOp {
+fn pull_op() -> TopicOp {
     TopicOp::Pull { subscription: "worker".into(), count: 10, max_bytes: None }
 }
 
-pub(super) fn redrive() -> Command {
+fn redrive() -> Command {
     TopicChange::Redrive { topic: topic(), subscription: worker("shop"), seq: None }.into()
 }
 
-pub(super) fn purge() -> Command {
+fn purge() -> Command {
     TopicChange::Purge { topic: topic(), from: 0, before: None, filter: None }.into()
 }
 
@@ -72,7 +72,7 @@ pub(super) fn maintain() -> Command {
     TopicChange::Maintain { topics: vec![topic()] }.into()
 }
 
-pub(super) fn once() -> SubscriptionSpec {
+fn once() -> SubscriptionSpec {
     SubscriptionSpec { max_deliver: Some(1), max_ack_pending: 1, ..SubscriptionSpec::default() }
 }
 
@@ -84,8 +84,8 @@ fn discard() -> Command {
     TopicChange::Discard { topic: topic(), subscription: worker("shop") }.into()
 }
 
-/// Those of format 4.
-pub(super) fn later_changes() -> Vec<Command> {
+/// Those with the settings of JetStream, and with limits.
+fn later_changes() -> Vec<Command> {
     vec![
         put(TopicSpec { retention: TopicRetention::Interest, ..plain() }),
         put(TopicSpec { max_per_subject: Some(2), max_subscriptions: Some(1), ..plain() }),
@@ -105,8 +105,8 @@ fn last_per_subject() -> SubscriptionSpec {
     SubscriptionSpec { start: StartAt::LastPerSubject, ..jetstream() }
 }
 
-/// Those of format 5.
-pub(super) fn subject_changes() -> Vec<Command> {
+/// Those with rules for single subjects.
+fn subject_changes() -> Vec<Command> {
     let first = Message { if_last_of_subject: Some(0), ..keyed("a") };
     vec![
         put(one_per_subject()),

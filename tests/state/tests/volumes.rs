@@ -1,14 +1,14 @@
 //! Volumes of frameworks, Git sources and previews. The planner's tests have those of other jobs.
 
 use super::{
-    TaskState, bytes_of, frameworks, id, of_format, place, previews, register, register_old,
-    report, run, sources, upgrade,
+    TaskState, bytes_of, frameworks, id, of_format, old_node, place, previews, register,
+    register_old, report, run, sources, upgrade,
 };
 use crate::frameworks::{FrameworkChange, TaskLaunch};
 use crate::jobfile::{Format, read};
 use crate::model::allocation::{AllocStatus, Desired};
 use crate::model::job::JobSpec;
-use crate::model::node::NodeState;
+use crate::model::node::{NodeSpec, NodeState};
 use crate::model::source::ItemKey;
 use crate::model::time::Timestamp;
 use crate::model::volume::VolumeId;
@@ -271,23 +271,6 @@ fn removal_in(project: &str, anonymous: Option<AnonymousMount>) -> Command {
 
 fn first_step(step: OperationStep) -> Command {
     OperationChange::Step { id: 1, attempt: 0, step }.into()
-}
-
-/// An example of each command of operations.
-pub(super) fn operation_changes() -> Vec<Command> {
-    let steps = [
-        OperationStep::Attempt,
-        OperationStep::Progress(Default::default()),
-        OperationStep::Begin(0),
-        OperationStep::Unchanged(0),
-        OperationStep::Written(0, Default::default()),
-        OperationStep::Interrupt("silent".into()),
-        OperationStep::Stop("refused".into()),
-        OperationStep::Fail(OperationFault::Failed, "busy".into()),
-        OperationStep::End,
-    ];
-    let others = [removal(None), OperationChange::Cancel { id: 1 }.into()];
-    others.into_iter().chain(steps.map(first_step)).collect()
 }
 
 #[test]
