@@ -108,9 +108,7 @@ pub fn push_command(project: &ProjectName, name: &str) -> String {
 mod tests {
     use serde_json::json;
 
-    use super::super::allocation::{AllocReport, AllocStatus, Health, TaskState};
     use super::super::image::ImageRef;
-    use super::super::name::AllocId;
     use super::super::node::Node;
     use super::*;
 

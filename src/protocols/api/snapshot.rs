@@ -32,7 +32,7 @@ use crate::jute::txn::epoch_start;
 use crate::limits::{API_BODY_BYTES_MAX, RESTORE_BYTES_MAX, RESTORE_CHUNK_BYTES};
 use crate::state::projects::ProjectChange;
 use crate::state::secrets::SecretChange;
-use crate::state::{self, Command, RestoreOptions};
+use crate::state::{Command, RestoreOptions};
 
 pub(crate) const ROUTES: &[Route] = &[
     route!(save_snapshot, Read, Snapshot, Cluster).audited(),

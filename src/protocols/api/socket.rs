@@ -68,7 +68,7 @@ pub(super) fn serve(
 
 /// Relays bytes in both directions until the command ends or the client disconnects.
 async fn relay(socket: WebSocket, session: AgentCall, _slot: StreamSlot, stop: &CancellationToken) {
-    let (mut sink, stream) = socket.split();
+    let (sink, stream) = socket.split();
     let mut input = std::pin::pin!(relay_input(stream, session.input()));
     tokio::select! {
         () = relay_output(sink, session, stop) => {

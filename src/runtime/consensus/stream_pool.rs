@@ -102,9 +102,9 @@ mod tests {
     use crate::net::OsNet;
     use crate::rpc::v1::cluster_server::{Cluster, ClusterServer};
     use crate::rpc::v1::{
-        JoinReply, JoinRequest, ProposeReply, ProposeRequest, ReadIndexReply, ReadIndexRequest,
-        RemoveServerReply, RemoveServerRequest, StatusReply, StatusRequest,
-        TransferLeadershipReply, TransferLeadershipRequest, question,
+        JoinReply, JoinRequest, ReadIndexReply, ReadIndexRequest, RemoveServerReply,
+        RemoveServerRequest, StatusReply, StatusRequest, TransferLeadershipReply,
+        TransferLeadershipRequest, question,
     };
 
     /// Answers with the number of the stream, and ends each after two answers.

@@ -160,7 +160,7 @@ fn a_restore_gives_each_order_the_author_of_its_settings() {
     site.put("bob", true, BackupSpec::example());
     site.write("bob", false, PoolChange::Put(spec).into());
     site.revoke("ann");
-    testing::merge_tables(&mut restored, &site.0, false);
+    crate::testing::merge_tables(&mut restored, &site.0, false);
     assert_eq!(restored.standing_orders(), orders);
     let losses = orders.map(|order| restored.order_loss(&order, Timestamp(2)));
     assert_eq!(losses, [None, Some(AuthorLoss::Revoked)]);

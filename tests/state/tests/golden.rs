@@ -23,7 +23,7 @@ fn the_bytes_of_log_and_snapshot_are_pinned() {
             container_id: Some("c1".into()),
             exit_code: Some(1),
             error: "exit 1".into(),
-            ..TaskState::before_log()
+            ..TaskState::default()
         };
         reports[0].tasks.insert("web".parse().unwrap(), task);
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::*;
 use crate::limits::{JOB_VERSIONS_KEPT, RELEASE_JOBS_MAX, RELEASES_KEPT};
 use crate::model::expose::{ExposeSpec, Mode};
-use crate::model::release::{ReleaseEnd, ReleaseId, RemovalCause};
+use crate::model::release::{ReleaseEnd, ReleaseId};
 use crate::state::projects::ProjectChange;
 use crate::state::releases::{ReleaseChange, ReleaseSubmission, UndoRefusal};
 

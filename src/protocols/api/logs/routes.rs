@@ -550,7 +550,7 @@ impl LogFeed {
     pub(super) fn new(
         context: Context,
         options: LogOptions,
-        mut merge: LogMerger,
+        merge: LogMerger,
         followed: Option<FollowedJobs>,
     ) -> Self {
         let began = context.clock.now().0;

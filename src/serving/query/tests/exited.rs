@@ -25,7 +25,7 @@ fn exit(cluster: &mut Cluster, index: u32) {
 #[test]
 fn a_replica_that_has_exited_is_neither_running_nor_healthy_nor_an_endpoint() {
     let mut cluster = Cluster::new(0);
-    let mut spec = Node::example("n0").spec;
+    let spec = Node::example("n0").spec;
     cluster.apply(Command::RegisterNode { spec });
     let web = cluster.submit(&format!("{WEB}restart: {{ condition: on-failure }}\n"));
     cluster.plan();
