@@ -234,13 +234,15 @@ job: follower
 trigger: { event: failed, job: flaky }
 steps: { batch: { job: once }, scale: { job: rolling, set: { replicas: 2 } } }
 ---
-job: without-effect
-trigger: { cron: "0 0 29 2 *" }
-steps: { only: { run: 'true', max_parallel: 2 } }
----
 job: often
 trigger: { cron: "* * * * *", overlap: skip }
 command: [/bin/true]
+END
+  # Only 0.3.0 refuses a key without an effect.
+  [ "$old_format" = 3 ] || expect submit --detach <<'END'
+job: without-effect
+trigger: { cron: "0 0 29 2 *" }
+steps: { only: { run: 'true', max_parallel: 2 } }
 END
   expect orch var put go 1
   eventually matches failed run_state flaky.1
