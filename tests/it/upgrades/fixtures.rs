@@ -315,7 +315,8 @@ fn a_recovered_rehearsal_stays_paused_and_unconfirmed() {
         wait_for_newest_format(&cluster, "s1");
         cluster.orch(&["var", "get", "after"]).ok().says(&["recovery"]);
         has_its_secret(&cluster);
-        cluster.orch(&["status"]).says(&["orch snapshot resume", "orch volume confirm"]);
+        let status = cluster.orch(&["status", "shop/shipped"]);
+        status.says(&["orch snapshot resume", "orch volume confirm"]);
     }
 }
 

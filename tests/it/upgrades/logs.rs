@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::path::Path;
 
-use orch::state::format::FORMAT;
+use orch::state::format::{FORMAT, FORMAT_MIN};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -21,7 +21,7 @@ use super::replay::{self, paths_in};
 use super::rows;
 use crate::support::writer::try_stored;
 use crate::support::zookeeper_client::Client;
-use crate::support::{Cluster, LONG, LoopbackAddress, Namespace, orch_with, wait_until};
+use crate::support::{Cluster, LONG, LoopbackAddress, Namespace, SHORT, orch_with, wait_until};
 
 const THREE_SERVERS: &str = "three-servers-0.4.0";
 
@@ -81,6 +81,20 @@ fn has_its_writes(cluster: &Cluster, server: &str, manifest: &Manifest) {
     client.close();
 }
 
+/// The token of that name, and its custom role.
+#[track_caller]
+fn has_images_if_it_had_everything(cluster: &Cluster, name: &str, secret: &str) {
+    let http = cluster.http("s1");
+    let roles = http.list("/v1/roles").unwrap();
+    let role = roles.iter().find(|role| role["name"] == name).expect(name);
+    let own = http.with_token(Some(secret)).get("/v1/whoami").ok().value();
+    for found in [&role["rules"], &own["permissions"]] {
+        let has = |permission: &str| found.as_array().unwrap().contains(&permission.into());
+        let expected = [name.starts_with("everything-"); 2];
+        assert_eq!(["read:images", "write:images"].map(has), expected, "{name}: {found}");
+    }
+}
+
 /// With nothing but the files that the old command line has written.
 fn its_context_works(cluster: &Cluster, fixture: &Path) {
     let copy = cluster.path().join("contexts");
@@ -111,6 +125,7 @@ fn a_server_starts_on_every_whole_log() {
         for (token, secret) in &manifest.tokens {
             let own = cluster.http("s1").with_token(Some(secret)).get("/v1/whoami").ok().text();
             assert!(own.contains(token), "{name}: {own}");
+            has_images_if_it_had_everything(&cluster, token, secret);
         }
         if manifest.is_secure {
             its_context_works(&cluster, &fixture);
@@ -197,4 +212,35 @@ fn three_servers_agree_whichever_of_them_is_missing() {
             assert_eq!(cluster.http("s1").get("/v1/variables/unacknowledged").status, 404);
         }
     }
+}
+
+#[test]
+fn servers_serve_nothing_until_a_member_of_an_old_release_has_stopped() {
+    let (mut cluster, manifest) = unpacked(THREE_SERVERS);
+    let new = ["s1", "s2"];
+    cluster.set_environment("s3", "ORCH_TEST_FORMAT", Some("4"));
+    cluster.spawn("s3");
+    // The others would take it for stopped.
+    wait_until("s3 to answer", LONG, || cluster.http("s3").try_get("/healthz"));
+    new.iter().for_each(|server| cluster.spawn(server));
+    for server in new {
+        let http = cluster.http(server);
+        for (method, path) in [("GET", "/readyz"), ("PUT", "/v1/variables/refused")] {
+            wait_until(&format!("{server} to refuse {path} because of s3"), SHORT, || {
+                let reply = http.send(method, path, &[], Vec::new())?;
+                let text = reply.text();
+                assert_eq!(reply.status, 503, "{server}: {text}");
+                let names_s3 = text.contains("s3 runs") && text.contains("can't run beside");
+                if names_s3 { Ok(()) } else { Err(text) }
+            });
+        }
+    }
+    for server in new {
+        assert_eq!(cluster.http(server).read("/v1/servers/self/checksum").unwrap()["format"], 4);
+    }
+
+    cluster.kill("s3");
+    new.iter().for_each(|server| cluster.wait_ready(server));
+    assert_eq!(join(&mut cluster, &[], &new, &manifest), FORMAT_MIN);
+    assert_eq!(cluster.http("s1").get("/v1/variables/refused").status, 404);
 }

@@ -77,8 +77,10 @@ pub fn run(cluster: &mut Cluster) {
         output if output.code == 3 => Ok(()),
         output => Err(output.to_string()),
     });
+    // Replica 0 has the job's own address.
     let compose = format!(
-        "services: {{ stable: {{ image: '{image}', command: sleep 100000, stop_signal: SIGKILL }} }}\n\
+        "services: {{ stable: {{ image: '{image}', command: sleep 100000, stop_signal: SIGKILL, \
+         deploy: {{ replicas: 2 }} }} }}\n\
          networks: {{ default: {{ driver: overlay }} }}"
     );
     orch(cluster, &format!("run {} -p shop", file(cluster, "compose.yaml", &compose)));

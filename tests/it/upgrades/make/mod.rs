@@ -1,4 +1,4 @@
-//! Makes the fixture of the release that this is: `scripts/fixture`, once for each release.
+//! Makes the fixture of the program under test: `scripts/fixture`, once for each release.
 
 mod containers;
 mod recovered;
@@ -26,7 +26,7 @@ use crate::proxy::certificates::{Pebble, issuer, self_signed};
 use crate::support::files::FileServer;
 use crate::support::zookeeper_client::{Client, mode};
 use crate::support::{Cluster, Http, LONG, LoopbackAddress, Namespace};
-use crate::support::{program, tls_config, wait_until};
+use crate::support::{orch_with, program, tls_config, wait_until};
 
 const DAY: i64 = 24 * 60 * 60;
 
@@ -128,7 +128,7 @@ const FILES: [(&str, &str, &[&str]); 4] = [
 #[test]
 #[ignore = "makes a fixture: scripts/fixture"]
 fn fixture() {
-    let version = env!("CARGO_PKG_VERSION");
+    let version = release();
     let target = directory().join(format!("release-{version}"));
     // The cluster network changes routes and the packet filter.
     Namespace::new("fixture").enter();
@@ -211,7 +211,7 @@ fn fixture() {
     let kinds = ["config", "keys/", "index/", "snapshots/", "data/"];
     pack(repositories.path(), &kinds, &target.join("repositories.tar.gz"));
     let manifest = Manifest {
-        version: version.to_owned(),
+        version,
         at: now(),
         server: "s1".to_owned(),
         index,
@@ -226,6 +226,15 @@ fn fixture() {
     let manifest = serde_json::to_vec_pretty(&manifest).unwrap();
     std::fs::write(target.join("manifest.json"), manifest).unwrap();
     println!("{} is made", target.display());
+}
+
+/// The release that writes the fixture. Processes with a set clock or a fault run the program that
+/// is built with the tests, whatever `ORCH` says, so both have to be of that release.
+fn release() -> String {
+    let [tested, built] = [&[][..], &[("LD_PRELOAD", "")]]
+        .map(|environment| orch_with(environment, &["version"], b"").ok().stdout);
+    assert_eq!(tested, built, "a fixture is written by one release");
+    tested.split(' ').nth(1).unwrap().to_owned()
 }
 
 /// Runs a command line without quotes, which has to succeed; returns what it prints.

@@ -4,13 +4,13 @@ use orch::state::snapshot;
 
 use super::super::fixtures::{add_server, directory, unpack};
 use super::super::{replay, rows};
-use super::{orch, pack};
+use super::{orch, pack, release};
 use crate::support::{Cluster, Namespace};
 
 #[test]
 #[ignore = "makes a fixture: scripts/fixture"]
 fn fixture() {
-    let target = directory().join(format!("release-{}", env!("CARGO_PKG_VERSION")));
+    let target = directory().join(format!("release-{}", release()));
     Namespace::new("fixture").enter();
     let mut cluster = Cluster::empty();
     cluster.set_secure(true);

@@ -36,7 +36,8 @@ pub fn push_and_undo(cluster: &Cluster) {
 /// A group of Marathon in a project with its own ids.
 pub fn own_ids(cluster: &Cluster) {
     orch(cluster, "project create staging --own-ids");
-    let token = orch(cluster, "token create staging-ci --project staging --role developer");
+    let flags = "--project staging --role developer --allow privileged:job";
+    let token = orch(cluster, &format!("token create staging-ci {flags}"));
     let app = json!({ "id": "/own/web", "cmd": "exec sleep 100000", "instances": 0 });
     let group = json!({ "id": "/own", "apps": [app] });
     marathon(cluster, "s1").with_token(Some(&token)).json("POST", "/v2/groups", &group).ok();
