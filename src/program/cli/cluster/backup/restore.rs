@@ -49,7 +49,7 @@ pub(super) struct DirectAccess {
   orch backup restore data shop_db --snapshot 4f9c01ab --replace
   orch backup restore --from s3:https://HOST/BUCKET/cluster --password-file pw --dir saved
 Nothing changes until the volume is complete. Ctrl-C stops the output; the restore continues,
-see orch volume operations. ")]
+see orch volume operations.")]
 pub(super) struct RestoreBackupArgs {
     /// The backup
     #[arg(value_name = "NAME", required_unless_present = "from", conflicts_with = "from")]
