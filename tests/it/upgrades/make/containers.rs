@@ -80,10 +80,9 @@ pub fn run(cluster: &mut Cluster) {
     // Replica 0 has the job's own address.
     let compose = format!(
         "services: {{ stable: {{ image: '{image}', command: sleep 100000, stop_signal: SIGKILL, \
-         deploy: {{ replicas: 2 }} }} }}\n\
-         networks: {{ default: {{ driver: overlay }} }}"
+         deploy: {{ replicas: 2 }} }} }}"
     );
-    orch(cluster, &format!("run {} -p shop", file(cluster, "compose.yaml", &compose)));
+    orch(cluster, &format!("run {} -p shop --spread", file(cluster, "compose.yaml", &compose)));
     wait_for_row(cluster, "Network::Replica");
     cluster.process("n3").signal(Signal::TERM);
     wait_for_file(cluster, "n3", "draining");
