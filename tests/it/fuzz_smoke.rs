@@ -553,7 +553,7 @@ fn journals() {
 
 #[test]
 fn snapshots() {
-    let mut state = State::default();
+    let mut state = State::newest();
     let mut inputs = Vec::new();
     for (i, request) in example_commands().iter().enumerate() {
         let stamp = Stamp { index: i as u64 + 1, at: Timestamp(1_700_000_000_000 + i as u64) };

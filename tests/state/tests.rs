@@ -170,7 +170,7 @@ fn a_job_of_many_large_versions_can_be_read_again() {
     let mut large = (*service("web", 1)).clone();
     let values = (0..30).map(|i| (format!("V{i}"), "x".repeat(30_000)));
     large.tasks[0].environment = values.collect();
-    let mut state = State::default();
+    let mut state = State::newest();
     run(&mut state, [Command::SubmitJob { spec: large.into(), if_version: None }]);
     let scale = |replicas| Command::ScaleJob { job: id("web"), replicas };
     run(&mut state, (2..40).map(scale));
@@ -181,14 +181,14 @@ fn a_job_of_many_large_versions_can_be_read_again() {
 
 #[test]
 fn the_cluster_is_founded_once() {
-    let mut state = State::default();
+    let mut state = State::newest();
     run(&mut state, [7, 8].map(|cluster_id| Command::FoundCluster { cluster_id }));
     assert_eq!(state.cluster_id(), 7);
 }
 
 #[test]
 fn a_job_gets_a_version_for_each_change_and_none_for_a_repeat() {
-    let mut state = State::default();
+    let mut state = State::newest();
     let applied = run(
         &mut state,
         [
@@ -207,7 +207,7 @@ fn a_job_gets_a_version_for_each_change_and_none_for_a_repeat() {
 
 #[test]
 fn a_placement_is_checked_again() {
-    let mut state = State::default();
+    let mut state = State::newest();
     let applied = run(
         &mut state,
         [
@@ -230,7 +230,7 @@ fn a_placement_is_checked_again() {
 
 #[test]
 fn a_stop_that_comes_too_late_for_the_promise_is_left_out() {
-    let mut state = State::default();
+    let mut state = State::newest();
     let ready = |alloc| {
         let Command::ReportAllocs { node, agent_id, mut reports } =
             report("n1", alloc, AllocStatus::Running)
@@ -269,7 +269,7 @@ fn a_stop_that_comes_too_late_for_the_promise_is_left_out() {
 
 #[test]
 fn only_the_right_agent_reports_and_an_end_is_final() {
-    let mut state = State::default();
+    let mut state = State::newest();
     run(
         &mut state,
         [
@@ -289,7 +289,7 @@ fn only_the_right_agent_reports_and_an_end_is_final() {
 
 #[test]
 fn another_agent_under_a_connected_name_is_refused() {
-    let mut state = State::default();
+    let mut state = State::newest();
     let mut stranger = Node::example("n1").spec;
     stranger.agent_id = 1;
     let applied =
@@ -307,7 +307,7 @@ fn another_agent_under_a_connected_name_is_refused() {
 
 #[test]
 fn a_repeated_request_gets_the_same_reply_and_changes_nothing() {
-    let mut state = State::default();
+    let mut state = State::newest();
     let submit =
         |replicas| Command::SubmitJob { spec: service("web", replicas), if_version: Some(0) };
     let request = |replicas| Request::idempotent("k".into(), submit(replicas)).unwrap();
@@ -322,7 +322,7 @@ fn a_repeated_request_gets_the_same_reply_and_changes_nothing() {
 
 #[test]
 fn variables_compare_and_set() {
-    let mut state = State::default();
+    let mut state = State::newest();
     let put = |value: &str, if_index| Command::PutVariable {
         project: Default::default(),
         path: "db/host".to_owned().try_into().unwrap(),
@@ -337,7 +337,7 @@ fn variables_compare_and_set() {
 
 #[test]
 fn writes_of_a_variable_in_one_log_entry_are_distinguished() {
-    let mut state = State::default();
+    let mut state = State::newest();
     let path = || "v".to_owned().try_into().unwrap();
     let put = |value: &str, if_index| Command::PutVariable {
         project: Default::default(),
@@ -361,7 +361,7 @@ fn writes_of_a_variable_in_one_log_entry_are_distinguished() {
 
 #[test]
 fn time_never_runs_back() {
-    let mut state = State::default();
+    let mut state = State::newest();
     let command = |cluster_id| Request::from(Command::FoundCluster { cluster_id });
     state.apply(Stamp { index: 1, at: Timestamp(100) }, &command(1));
     state.apply(Stamp { index: 2, at: Timestamp(50) }, &command(1));
@@ -370,7 +370,7 @@ fn time_never_runs_back() {
 
 #[test]
 fn events_resume_without_gap_or_repeat_and_say_when_they_are_gone() {
-    let mut state = State::default();
+    let mut state = State::newest();
     let put = |i: usize| Command::PutVariable {
         project: Default::default(),
         path: format!("v{}", i % 10).try_into().unwrap(),
@@ -389,7 +389,7 @@ fn events_resume_without_gap_or_repeat_and_say_when_they_are_gone() {
 
 #[test]
 fn a_saved_snapshot_comes_back_through_the_log() {
-    let mut state = State::default();
+    let mut state = State::newest();
     run(&mut state, [Command::SubmitJob { spec: service("web", 2), if_version: None }]);
     let saved = bytes_of(&state);
     run(&mut state, [Command::StopJob { job: id("web"), purge: false }]);
@@ -413,7 +413,7 @@ fn a_saved_snapshot_comes_back_through_the_log() {
 
 #[test]
 fn pieces_that_wait_for_the_rest_are_in_no_saved_state() {
-    let mut state = State::default();
+    let mut state = State::newest();
     run(&mut state, [Command::RestoreChunk { offset: 0, bytes: vec![7; 5000] }]);
     let again = snapshot::read(&mut bytes_of(&state).as_slice()).unwrap();
     assert_eq!(again.last_chunk_at(), Some(Timestamp(1000)), "a server goes on with them");
@@ -426,7 +426,7 @@ fn pieces_that_wait_for_the_rest_are_in_no_saved_state() {
 
 #[test]
 fn a_service_that_becomes_a_batch_job_leaves_no_deployment_under_way() {
-    let mut state = State::default();
+    let mut state = State::newest();
     let submit = |spec| Command::SubmitJob { spec, if_version: None };
     let kind = JobKind::Batch { timeout: None, completions: 1, parallelism: 1, retries: 0 };
     run(&mut state, [submit(service("web", 1)), submit(spec("web", kind, "count"))]);
@@ -454,7 +454,7 @@ fn adoption(job: &str, index: u32, node: &str, container: &str) -> Adoption {
 
 #[test]
 fn what_runs_already_becomes_copies_of_a_new_job_or_nothing_changes() {
-    let mut state = State::default();
+    let mut state = State::newest();
     let adopt = |name: &str, replicas, adoptions| Command::AdoptJob {
         spec: web_of(name, replicas),
         adoptions,
@@ -630,7 +630,7 @@ fn arb_history(max: usize) -> impl Strategy<Value = (State, Vec<Request>)> {
         (2..=format::FORMAT).prop_map(|format| Request::from(Command::RaiseFormat { format }));
     let with_raises = prop_oneof![12 => arb_request(), 1 => raise];
     prop_oneof![
-        3 => (Just(State::default()), prop::collection::vec(arb_request(), 1..max)),
+        3 => (Just(State::newest()), prop::collection::vec(arb_request(), 1..max)),
         1 => (Just(State::before_log()), prop::collection::vec(with_raises, 1..max)),
     ]
 }

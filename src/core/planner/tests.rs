@@ -75,7 +75,7 @@ struct Cluster {
 
 impl Cluster {
     fn new(nodes: u32) -> Self {
-        Self::on(State::default(), nodes)
+        Self::on(State::newest(), nodes)
     }
 
     /// One that stores what an earlier release has stored, until [`Self::upgrade`].

@@ -125,7 +125,7 @@ impl State {
     fn repeat_refusal(&self, stamp: Stamp, request: &Request, stored: Rejected) -> ApplyOutcome {
         let trial = ApplyContext::new(&mut self.clone(), stamp).apply_request(request);
         let refusal = match trial.reply {
-            Err(again) if again.without_sentence() == stored => again,
+            Err(again) if stored.may_be(&again) => again,
             Ok(_) | Err(_) => stored.into_earlier_refusal(),
         };
         ApplyOutcome { work: trial.work, ..ApplyOutcome::without_change(Err(refusal)) }

@@ -26,17 +26,15 @@ pub const FORMAT_MIN: u32 = 5;
 /// The newest format that this release supports.
 pub const FORMAT: u32 = 6;
 
-impl Default for State {
+impl State {
     /// The state of a new cluster, which has the newest format. A log is applied to
-    /// [`State::before_log`] instead.
-    fn default() -> Self {
+    /// [`State::before_log`] instead; since the two must not be confused, there is no default.
+    pub fn newest() -> Self {
         let mut state = Self::before_log();
         ApplyContext::new(&mut state, Stamp::default()).raise_format(FORMAT);
         state
     }
-}
 
-impl State {
     /// The format that all servers of the cluster support. Never decreases.
     pub fn format(&self) -> u32 {
         self.format.max(FIRST)

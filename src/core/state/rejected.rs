@@ -70,6 +70,11 @@ impl Rejected {
         Self { code: self.code, message: String::new(), reason: self.reason.clone() }
     }
 
+    /// Whether a stored refusal says nothing against `other`. Those before format 4 have no reason.
+    pub(super) fn may_be(&self, other: &Self) -> bool {
+        self.code == other.code && (self.reason.is_empty() || self.reason == other.reason)
+    }
+
     /// Whether its reason gives its sentence.
     pub(super) fn is_worded_by_reason(&self) -> bool {
         self.message == stored_text::of(&self.reason)

@@ -10,19 +10,13 @@ use crate::model::framework::Framework;
 use crate::model::job::JobSpec;
 use crate::model::name::{AllocId, NodeName, ProjectName};
 use crate::model::ownership::ClusterName;
-use crate::model::reason::Reason;
 use crate::model::role::RoleBinding;
 use crate::model::time::Timestamp;
 use crate::roles::RoleRow;
 pub use crate::runs::testing::*;
 use crate::table::Table as _;
 pub use crate::znodes::testing::*;
-use crate::{ApplyContext, Event, Rejected, Stamp, State};
-
-/// An empty state of this format, without the projects that `RaiseFormat` creates.
-pub fn with_format(format: u32) -> State {
-    State { format, ..State::before_log() }
-}
+use crate::{ApplyContext, Rejected, Stamp, State};
 
 pub fn stored_replies(state: &State) -> usize {
     state.replies.rows().count()
@@ -38,10 +32,6 @@ pub fn budget_meters_and_queues(state: &State) -> (usize, usize) {
 
 pub fn labelled_names(state: &State, spec: &JobSpec) -> Vec<(ClusterName, ProjectName)> {
     state.labelled_names(spec)
-}
-
-pub fn reason_of(event: &mut Event) -> Option<&Reason> {
-    event.reason_mut().map(|reason| &*reason)
 }
 
 pub fn shift_times(state: &mut State, by: i64) {

@@ -71,7 +71,7 @@ pub(super) struct ScheduleBench {
 
 impl ScheduleBench {
     pub(super) fn with_nodes(nodes: u32, clock: SharedClock) -> Result<Self, NameError> {
-        let mut bench = Self { state: State::default(), now: clock.now() };
+        let mut bench = Self { state: State::newest(), now: clock.now() };
         for i in 0..nodes {
             let spec = NodeSpec {
                 name: format!("node-{i}").parse()?,

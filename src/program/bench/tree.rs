@@ -38,7 +38,7 @@ pub enum TreeError {
 /// # Errors
 /// See [`TreeError`].
 pub fn run(options: Options, clock: &SharedClock) -> Result<Vec<FigureRow>, TreeError> {
-    let mut state = State::default();
+    let mut state = State::newest();
     let mut index = 0;
     let mut apply = |state: &mut State, step: ZkImportStep| {
         index += 1;

@@ -287,7 +287,7 @@ mod tests {
 
     #[test]
     fn a_node_is_found_by_what_mesos_called_it() {
-        let mut state = State::default();
+        let mut state = State::newest();
         for (i, (name, address, hostname)) in [
             ("n1", "10.0.0.1", "web1.example.com"),
             ("n2", "10.0.0.2", "web2"),

@@ -383,7 +383,7 @@ mod tests {
         let spec = |text: &str| read(text, Format::Yaml).unwrap().remove(0);
         let known = Arc::new(spec("{ job: web, image: 'a:1', replicas: 1 }"));
         let command = Command::SubmitJob { spec: known, if_version: None };
-        let mut state = State::default();
+        let mut state = State::newest();
         state.apply(Stamp::default(), &command.into()).reply.unwrap();
         for (text, expected) in [
             ("{ job: web, image: 'a:1', replicas: 2 }", true),

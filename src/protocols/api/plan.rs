@@ -609,7 +609,7 @@ mod tests {
     #[test]
     fn a_cancelled_plan_makes_no_further_round() {
         let spec = read("job: web\nimage: nginx:1\n", Format::Yaml).unwrap().remove(0);
-        let state = ClusterState::default();
+        let state = ClusterState::newest();
         let cancellation = Cancellation::default();
         let caller = Caller::internal(None, Vec::new());
         let passwords = PlanPasswords::Shown;

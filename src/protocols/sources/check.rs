@@ -577,7 +577,7 @@ mod tests {
 
     pub(super) fn trial() -> CommitTrial {
         CommitTrial {
-            state: State::default(),
+            state: State::newest(),
             now: Timestamp(1),
             id: SourceId::parse_relative(&Default::default(), "git").unwrap(),
             source: Arc::default(),

@@ -88,7 +88,7 @@ mod tests {
         let token =
             ApiToken { expires_at: Some(Timestamp(10)), ..ApiToken::named("ci".parse().unwrap()) };
         let own = bind(Subject::Token(token.name.clone()));
-        let mut state = State::default();
+        let mut state = State::newest();
         let apply = |state: &mut State, command: Command| {
             drop(state.apply(Stamp::default(), &command.into()).reply.unwrap())
         };
@@ -134,7 +134,7 @@ mod tests {
                 role: role.parse().unwrap(),
                 project,
             };
-            let mut state = State::default();
+            let mut state = State::newest();
             state
                 .apply(Stamp::default(), &Command::from(RoleChange::Bind(binding)).into())
                 .reply

@@ -163,7 +163,7 @@ mod tests {
             let mut put = json!({ "git": "https://git.example/a" });
             put[field] = value.into();
             let caller = Caller::internal(None, Vec::new());
-            parse(&State::default(), &caller, &id, serde_json::from_value(put).unwrap())
+            parse(&State::newest(), &caller, &id, serde_json::from_value(put).unwrap())
         };
         assert_eq!(with("path", "./envs//prod/").unwrap().path, "envs/prod");
         for pair in

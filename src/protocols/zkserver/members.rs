@@ -146,7 +146,7 @@ mod tests {
 
     #[test]
     fn a_new_cluster_lists_no_endpoints_and_an_existing_list_keeps_them() {
-        let mut state = State::default();
+        let mut state = State::newest();
         assert_eq!(each(&state, false), [Some(false), Some(true), Some(false)]);
         let member =
             ZkMember { peers: "s1:7401".into(), clients: Some("s1:2181".into()), reachable: true };
@@ -168,7 +168,7 @@ mod tests {
             ("", [None, Some(true), None]),
         ];
         for (list, after_finish) in lists {
-            let mut state = State::default();
+            let mut state = State::newest();
             step(
                 &mut state,
                 ZkImportStep::Start { source: "there".into(), live: true, again: false },

@@ -247,7 +247,7 @@ mod tests {
     use crate::state::{Command, Stamp};
 
     fn saved() -> Vec<u8> {
-        let mut state = State::default();
+        let mut state = State::newest();
         let stamp = Stamp { index: 7, at: crate::model::time::Timestamp(1000) };
         state.apply(stamp, &Command::RegisterNode { spec: Node::example("n1").spec }.into());
         let mut file = Vec::new();
@@ -265,7 +265,7 @@ mod tests {
 
     #[test]
     fn a_snapshot_in_a_newer_format_is_verified_by_its_checksum() {
-        let mut state = State::default();
+        let mut state = State::newest();
         let stamp = Stamp { index: 7, at: crate::model::time::Timestamp(1000) };
         let format = crate::state::format::FORMAT + 1;
         state.apply(stamp, &Command::RaiseFormat { format }.into()).reply.unwrap();

@@ -29,7 +29,7 @@ const RAISE_TIMEOUT: Duration = Duration::from_secs(3);
 const OLD_MEMBER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A format that not every server supports.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, thiserror::Error)]
 pub(super) enum ClusterFormatError {
     #[error(
         "not all servers support this request yet ({command} needs format {needed}, and the cluster \
@@ -195,8 +195,13 @@ impl Core {
         if self.views.borrow().state.format() >= FORMAT_MIN {
             return Ok(());
         }
-        let why = self.old_member.lock().clone().unwrap_or(ClusterFormatError::NotRaised);
-        Err(CallError::NotDone(why.to_string()))
+        Err(CallError::NotDone(ClusterFormatError::NotRaised.to_string()))
+    }
+
+    /// Why this server serves nothing, if a running member's release is too old. Waiting would not
+    /// help, and there may be no leader for that very reason.
+    pub(super) fn old_member_refusal(&self) -> Option<String> {
+        self.old_member.lock().as_ref().map(ToString::to_string)
     }
 
     /// The status of each member; none of one that does not answer.

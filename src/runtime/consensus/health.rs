@@ -128,7 +128,9 @@ impl Core {
     pub(super) fn write_refusal(&self) -> Option<String> {
         match self.health().fault {
             Some(fault @ MemberFault::DiskStalled) => Some(fault.of(&self.me)),
-            Some(MemberFault::Unreachable) | None => self.detached_reason(),
+            Some(MemberFault::Unreachable) | None => {
+                self.detached_reason().or_else(|| self.old_member_refusal())
+            }
         }
     }
 

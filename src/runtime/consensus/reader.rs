@@ -48,6 +48,9 @@ pub(super) async fn read(core: &Core) -> Result<View, ReadError> {
     let deadline = Instant::now() + core.tuning().propose_deadline;
     let mut why = "none is elected".to_owned();
     loop {
+        if let Some(why) = core.old_member_refusal() {
+            return Err(ReadError::NoLeader(why));
+        }
         let applied_before = core.views.borrow().applied_index;
         let index = if core.is_leader() {
             core.read_index().await.map(|index| (index, None))

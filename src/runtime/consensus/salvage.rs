@@ -185,7 +185,7 @@ impl StoppedServer {
         let snapshots = SnapshotStore::open(storage.directory)?;
         let (start, state) = match snapshots.current() {
             Some((meta, data)) => (meta, data.state(FORMAT)?),
-            None => Default::default(),
+            None => without_snapshot(),
         };
         let mut log = storage.loaded;
         log.entries.retain(|entry| Some(entry.log_id) > start.last_log_id);
@@ -284,7 +284,7 @@ fn read_snapshot(
     log: &mut SalvagedLog,
 ) -> Result<(SnapshotMeta, State), SnapshotError> {
     if !dir.try_exists()? {
-        return Ok(Default::default());
+        return Ok(without_snapshot());
     }
     let directory = OsDirectory::open(dir)?;
     for name in directory.list()?.iter().rev() {
@@ -298,7 +298,12 @@ fn read_snapshot(
             read => return read,
         }
     }
-    Ok(Default::default())
+    Ok(without_snapshot())
+}
+
+/// Where the replay of a whole log begins.
+fn without_snapshot() -> (SnapshotMeta, State) {
+    (SnapshotMeta::default(), State::before_log())
 }
 
 fn is_damage(error: &SnapshotError) -> bool {

@@ -62,7 +62,7 @@ pub(crate) mod tests {
 
     /// A state with these projects, and `default`.
     pub(crate) fn with_projects(names: &[&str]) -> State {
-        let mut state = State::default();
+        let mut state = State::newest();
         for name in names {
             let change =
                 ProjectChange::Create { edit: Box::default(), inactive: false, by: "a".into() };

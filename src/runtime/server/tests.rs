@@ -13,7 +13,7 @@ pub(crate) fn apply(state: &mut State, command: Command) {
 
 /// Services by name and number of replicas, all placed on `n1`.
 pub(crate) fn with_services(services: &[(&str, u32)]) -> State {
-    let mut state = State::default();
+    let mut state = State::newest();
     let mut rows = Placements::default();
     apply(&mut state, Command::RegisterNode { spec: Node::example("n1").spec });
     for &(name, replicas) in services {

@@ -37,7 +37,7 @@ struct Cluster {
 
 impl Cluster {
     fn new(nodes: u32) -> Self {
-        let mut cluster = Self { state: State::default(), now: Timestamp(1_000_000) };
+        let mut cluster = Self { state: State::newest(), now: Timestamp(1_000_000) };
         for i in 0..nodes {
             cluster.apply(Command::RegisterNode { spec: Node::example(&format!("n{i}")).spec });
         }
@@ -310,7 +310,7 @@ fn a_forgotten_scope_gets_a_warning() {
         ("image: a:1\nnetworks: { shop: { scope: cluster } }", 0),
     ] {
         let file = [one(&format!("job: web\n{keys}"), Format::Yaml), db.clone()];
-        let found = super::network_warnings::warnings(&State::default(), &file[0], &file);
+        let found = super::network_warnings::warnings(&State::newest(), &file[0], &file);
         assert_eq!(found.len(), count, "{keys}: {found:?}");
     }
 }

@@ -40,7 +40,7 @@ pub fn feed(data: &[u8]) {
             let job = jobfile::read(JOB, Format::Yaml).expect("a job").remove(0);
             for policy in policies {
                 assert!(
-                    State::default()
+                    State::newest()
                         .refusals(&policy, &job)
                         .iter()
                         .all(|said| said.contains("(policy "))

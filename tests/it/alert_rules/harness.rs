@@ -62,7 +62,7 @@ impl RuleHarness {
         let store = SeriesStore::open(dir.path(), 1 << 30, at(0)).unwrap();
         let project = project.map(|name| name.parse().unwrap());
         let mut this = Self {
-            state: State::default(),
+            state: State::newest(),
             source: StoreSource { store, gap: None },
             file: Arc::new(RuleFile { project, name: "rules".to_owned(), groups: Vec::new() }),
             recorded: RecordedSeries::default(),

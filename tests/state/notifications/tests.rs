@@ -48,7 +48,7 @@ impl Fixture {
             group_interval: Millis::from_secs(30),
             repeat_interval: Millis::from_secs(1000),
         }));
-        let mut fixture = Self(State::default());
+        let mut fixture = Self(State::newest());
         fixture.apply(0, put);
         fixture
     }

@@ -41,7 +41,7 @@ struct Played {
 
 impl Played {
     fn new(files: &str) -> Self {
-        Self::on(State::default(), files)
+        Self::on(State::newest(), files)
     }
 
     /// With what an earlier release has stored.

@@ -113,7 +113,7 @@ pub(super) fn arb_change() -> impl Strategy<Value = Command> {
 
 #[test]
 fn join_tokens_admit_as_often_and_as_long_as_they_say() {
-    let mut state = State::default();
+    let mut state = State::newest();
     let applied = run(
         &mut state,
         [
@@ -155,7 +155,7 @@ fn join_tokens_admit_as_often_and_as_long_as_they_say() {
 
 #[test]
 fn a_connected_node_s_name_is_its_own_until_it_is_revoked() {
-    let mut state = State::default();
+    let mut state = State::newest();
     let start = [create(join_token(1, None), false), admit(1, "n1", 1), register("n1")];
     let first = issue(&run(&mut state, start)[1]);
     let n1 = member(MemberRole::Agent, "n1");
@@ -178,7 +178,7 @@ fn a_connected_node_s_name_is_its_own_until_it_is_revoked() {
 
 #[test]
 fn an_api_token_is_found_by_its_secret_until_it_is_revoked() {
-    let mut state = State::default();
+    let mut state = State::newest();
     let create = |name: &str, secret, replace| {
         change(AccessChange::CreateToken { token: token(name, secret), replace })
     };
@@ -204,7 +204,7 @@ fn an_api_token_is_found_by_its_secret_until_it_is_revoked() {
 
 #[test]
 fn a_removed_server_s_own_token_goes_with_it() {
-    let mut state = State::default();
+    let mut state = State::newest();
     let own = ApiToken { created_by: "server s1".into(), ..token("admin-s1", 1) };
     run(
         &mut state,
@@ -221,7 +221,7 @@ fn a_removed_server_s_own_token_goes_with_it() {
 
 #[test]
 fn a_server_s_own_agent_keeps_its_name() {
-    let mut state = State::default();
+    let mut state = State::newest();
     let n1 = member(MemberRole::Agent, "n1");
     let own = change(AccessChange::AdmitOwn { member: n1.clone(), issue: 0 });
     run(&mut state, [create(join_token(1, None), false), own, register("n1")]);
@@ -231,7 +231,7 @@ fn a_server_s_own_agent_keeps_its_name() {
 
 #[test]
 fn a_replaced_authority_is_trusted_for_a_while() {
-    let mut state = State::default();
+    let mut state = State::newest();
     let rotate = |at, after, until| {
         let after = Timestamp(after);
         let until = Timestamp(until);
@@ -265,14 +265,14 @@ fn a_restored_snapshot_leaves_access_alone() {
             Command::RestoreCommit { length, checksum, keep_zk: false },
         ]
     };
-    let mut state = State::default();
+    let mut state = State::newest();
     run(&mut state, [Command::FoundCluster { cluster_id: 7 }, create("ci", 1)]);
     let backup = bytes_of(&state);
     run(&mut state, [change(AccessChange::RevokeToken { name: "ci".parse().unwrap() })]);
     run(&mut state, restore(backup.clone()));
     assert_eq!(state.access().tokens().count(), 0);
 
-    let mut other = State::default();
+    let mut other = State::newest();
     run(&mut other, [Command::FoundCluster { cluster_id: 8 }, create("b", 2)]);
     run(&mut other, restore(backup));
     let names: Vec<_> = other.access().tokens().map(|token| token.name.to_string()).collect();
@@ -301,7 +301,7 @@ fn tokens_of_servers_that_are_no_members_end_with_a_restore_or_the_upgrade() {
     };
     for (start, restored) in [
         (of_format(2), &["admin-s1", "admin-s3", "ci"][..]),
-        (State::default(), &["admin-s1", "ci"]),
+        (State::newest(), &["admin-s1", "ci"]),
     ] {
         let mut new = cluster(8, start);
         let bytes = bytes_of(&old);
@@ -323,8 +323,8 @@ fn a_snapshot_sealed_by_another_keyring_asks_for_it() {
         change(AccessChange::FoundAuthority { authority: sealed(key), founder })
     };
     let start = |cluster_id| [Command::FoundCluster { cluster_id }];
-    let mut old = State::default();
-    let mut new = State::default();
+    let mut old = State::newest();
+    let mut new = State::newest();
     run(&mut old, start(7));
     run(&mut old, [found(1), Command::SubmitJob { spec: service("web", 1), if_version: None }]);
     run(&mut new, start(8));
@@ -396,7 +396,7 @@ fn with_authority(mut state: State) -> State {
 
 #[test]
 fn a_secret_admits_a_used_name_unless_it_is_connected_or_revoked() {
-    let mut state = with_authority(State::default());
+    let mut state = with_authority(State::newest());
     let n1 = member(MemberRole::Agent, "n1");
     let key = |key| by_secret("n1", key);
     let applied = run(&mut state, [key(1), key(2), register("n1"), key(2), key(3)]);
@@ -432,7 +432,7 @@ fn admissions_without_a_node_expire_but_revocations_do_not() {
 fn a_declared_token_ends_the_previous_one_and_never_returns() {
     let valid =
         |state: &State| [1, 2, 3].map(|one| state.access().token_of(&Digest([one; 32])).is_some());
-    let mut state = with_authority(State::default());
+    let mut state = with_authority(State::newest());
     run(&mut state, [declare(1), declare(2), declare(1)]);
     assert_eq!(valid(&state), [false, true, false]);
     let mut restored = state.clone();

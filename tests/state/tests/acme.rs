@@ -50,7 +50,7 @@ fn after(state: &mut State, changes: Vec<CertificateChange>) -> [bool; 3] {
 
 #[test]
 fn an_order_stays_until_it_is_issued_or_removed() {
-    let state = &mut State::default();
+    let state = &mut State::newest();
     assert_eq!(after(state, vec![order("shop.example", 5000)]), [false; 3]);
     assert_eq!(after(state, vec![order("shop.example", 9), failed()]), [true, true, false]);
     assert_eq!(after(state, vec![CertificateChange::ClearFailures(None)]), [true, false, false]);
@@ -60,7 +60,7 @@ fn an_order_stays_until_it_is_issued_or_removed() {
 
 #[test]
 fn certificates_of_another_directory_are_due_also_after_a_restore() {
-    let state = &mut State::default();
+    let state = &mut State::newest();
     let account = AcmeAccount { directory: "staging".into(), sealed: RawBytes::default() };
     let changes =
         vec![CertificateChange::SetAccount(account), issued(), order("shop.example", 9), failed()];

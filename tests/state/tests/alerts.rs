@@ -33,7 +33,7 @@ pub(super) fn changes(rule: u64) -> Vec<Command> {
 
 #[test]
 fn an_evaluation_of_a_replaced_rule_changes_nothing() {
-    let mut state = State::default();
+    let mut state = State::newest();
     super::run(&mut state, changes(1).into_iter().take(3));
     assert_eq!(
         (state.alerts().firing().count(), state.alerts().error(None, 1)),

@@ -56,7 +56,7 @@ fn an_anomaly_starts_and_ends_once_and_is_purged_with_its_job() {
 
 #[test]
 fn only_ended_anomalies_expire_at_the_limits() {
-    let mut state = with_jobs(State::default(), ANOMALY_JOBS_MAX + 1);
+    let mut state = with_jobs(State::newest(), ANOMALY_JOBS_MAX + 1);
     assert!((0..ANOMALY_JOBS_MAX).all(|job| emits(&mut state, start(job, 0))));
     assert!(!emits(&mut state, start(ANOMALY_JOBS_MAX, 0)));
     assert!(emits(&mut state, end(7, 0)) && emits(&mut state, start(ANOMALY_JOBS_MAX, 0)));

@@ -37,7 +37,7 @@ struct AuthorSite(State);
 
 impl AuthorSite {
     fn new() -> Self {
-        let mut site = Self(State::default());
+        let mut site = Self(State::newest());
         for name in ["ann", "bob", "server"] {
             site.create(name);
             assert!(site.apply(Command::from(RoleChange::Bind(binding(name)))));
@@ -144,7 +144,7 @@ fn backups_of_the_cluster_and_of_a_server_are_not_suspended() {
 
 #[test]
 fn a_server_s_token_that_has_gone_without_a_revocation_is_no_loss() {
-    let mut site = AuthorSite(State::default());
+    let mut site = AuthorSite(State::newest());
     site.put("server", true, BackupSpec::example());
     assert_eq!(site.0.order_loss(&StandingOrder::Backup(backup()), Timestamp(2)), None);
 }

@@ -15,7 +15,7 @@ use crate::state::runs::{Run, RunChange, RunSelection, RunVerb};
 use crate::state::variables::{VariableChange, VariableEdit};
 
 fn state_of(commands: impl IntoIterator<Item = Command>) -> State {
-    let mut state = State::default();
+    let mut state = State::newest();
     for command in [register("n1")].into_iter().chain(commands) {
         wholly(&mut state, command).unwrap();
     }

@@ -67,7 +67,7 @@ fn the_bytes_of_budgets_are_pinned() {
 
 #[test]
 fn a_budget_is_deleted_and_restored_with_its_project() {
-    let mut state = State::default();
+    let mut state = State::newest();
     let mut backup = State::before_log();
     let name = ProjectName::default();
     run(&mut state, [set(Some(5))]);

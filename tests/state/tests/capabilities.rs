@@ -72,7 +72,7 @@ fn a_node_that_was_stored_without_a_set_gets_that_of_its_version() {
 #[test]
 fn a_snapshot_keeps_unknown_names_in_their_order() {
     let names = ["a_later_one", "checks_volumes", "some_later_one"];
-    let mut state = State::default();
+    let mut state = State::newest();
     register(&mut state, agent("0.9.0", Some(set_of(&names))));
     let read = snapshot::read(&mut bytes_of(&state).as_slice()).unwrap();
     let node = read.node(&name()).unwrap();
@@ -99,7 +99,7 @@ fn a_restore_keeps_the_set_of_a_connected_agent() {
 #[test]
 fn a_proxy_keeps_its_set_until_it_sends_another() {
     let stored = |state: &State| state.proxies().get(&name()).unwrap().capabilities.clone();
-    let mut state = State::default();
+    let mut state = State::newest();
     for change in [
         ProxyChange::Report(name(), Vec::new()),
         ProxyChange::SetCapabilities(name(), Some(Capabilities::of_proxy())),

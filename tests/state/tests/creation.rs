@@ -24,7 +24,7 @@ fn create(state: &mut State, key: &str, command: &Command) -> Result<(), Rejecte
 fn the_second_creation_is_refused_and_a_retry_is_not() {
     let job = Command::SubmitJob { spec: service("web", 1), if_version: None };
     for command in [job, pools::changes(1).remove(0)] {
-        let mut state = State::default();
+        let mut state = State::newest();
         assert_eq!(create(&mut state, "first", &command), Ok(()));
         assert_eq!(create(&mut state, "second", &command), Err(RejectedCode::Conflict));
         assert_eq!(create(&mut state, "first", &command), Ok(()));
@@ -33,7 +33,7 @@ fn the_second_creation_is_refused_and_a_retry_is_not() {
 
 #[test]
 fn a_release_with_a_known_job_creates_none() {
-    let mut state = State::default();
+    let mut state = State::newest();
     let first = release(vec![service("a", 1), service("b", 1)]);
     assert_eq!(create(&mut state, "first", &first), Ok(()));
     let second = release(vec![service("c", 1), service("b", 2)]);

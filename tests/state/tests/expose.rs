@@ -51,7 +51,7 @@ fn passthrough_redirects_and_udp_claim_their_routes() {
     let udp = |one: &mut ExposeSpec| {
         *one = ExposeSpec { port: Some(ServicePort::Fixed(10_000)), ..ExposeSpec::new(Mode::Udp) }
     };
-    let mut state = State::default();
+    let mut state = State::newest();
     let steps = [
         (job("a", "a", tls), true),
         (job("x", "a", path), false),
@@ -70,7 +70,7 @@ fn passthrough_redirects_and_udp_claim_their_routes() {
 
 #[test]
 fn a_place_on_proxies_belongs_to_one_job() {
-    let mut state = State::default();
+    let mut state = State::newest();
     let applied = run(
         &mut state,
         [
@@ -99,7 +99,7 @@ fn a_place_on_proxies_belongs_to_one_job() {
 
 #[test]
 fn a_service_port_stays_with_its_job() {
-    let mut state = State::default();
+    let mut state = State::newest();
     let names = ["a", "b", "c"];
     let host = |name: &str| format!("{name}.example");
     let all = names.map(|name| submit(exposed(name, &host(name), AUTO)));
@@ -127,7 +127,7 @@ fn certificate(host: &str, origin: CertificateOrigin) -> Certificate {
 
 #[test]
 fn certificates_are_kept_with_what_went_wrong() {
-    let mut state = State::default();
+    let mut state = State::newest();
     let change = |change| Command::ChangeCertificates(Box::new(change));
     let host = || "shop.example".parse().unwrap();
     let failure =
@@ -140,7 +140,7 @@ fn certificates_are_kept_with_what_went_wrong() {
             change(CertificateChange::Failed(failure)),
             change(CertificateChange::SetAnswers(vec![("token".into(), "answer".into())])),
             change(CertificateChange::Put(large)),
-            change(CertificateChange::Remove(host())),
+            change(CertificateChange::Remove("other.example".parse().unwrap())),
         ],
     );
     let large = Some(RejectedCode::TooLarge);
@@ -166,7 +166,7 @@ fn certificates_are_kept_with_what_went_wrong() {
     let other = certificate("other.example", CertificateOrigin::Given);
     let length = bytes.len() as u64;
     let checksum = xxhash_rust::xxh3::xxh3_64(&bytes);
-    let mut next = State::default();
+    let mut next = State::newest();
     run(
         &mut next,
         [
@@ -181,7 +181,7 @@ fn certificates_are_kept_with_what_went_wrong() {
         Command::RestoreChunk { offset: 0, bytes },
         Command::RestoreCommit { length, checksum, keep_zk: false },
     ];
-    let mut next = State::default();
+    let mut next = State::newest();
     assert!(run(&mut next, restore).iter().all(|applied| applied.reply.is_ok()));
     assert_eq!(next.certificates().all().count(), 2);
 }

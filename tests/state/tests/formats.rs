@@ -126,7 +126,8 @@ fn every_variant_has_a_pinned_example() {
         let transcript = text(&scenario.file("txt"));
         for ((_, request), line) in entries(&scenario.log()).iter().zip(transcript.lines()) {
             assert!(request.command.format() <= FORMAT_MIN, "{line}");
-            if line.ends_with(" ok") {
+            // That log has an example of each new variant, without the state that would accept it.
+            if line.ends_with(" ok") || scenario.name == "commands" {
                 found.extend(variants_in(&request.command));
             }
         }

@@ -62,7 +62,7 @@ fn cluster(mut state: State) -> (State, u64) {
 
 #[test]
 fn a_launch_of_an_earlier_subscription_is_refused() {
-    let (mut state, epoch) = cluster(State::default());
+    let (mut state, epoch) = cluster(State::newest());
     apply(&mut state, subscribe(Some("f"))).unwrap();
     assert!(apply(&mut state, launch(epoch, "u")).is_err());
     assert!(
@@ -73,7 +73,7 @@ fn a_launch_of_an_earlier_subscription_is_refused() {
 
 #[test]
 fn a_task_and_its_id_are_kept_until_its_end_is_acknowledged() {
-    let (mut state, epoch) = cluster(State::default());
+    let (mut state, epoch) = cluster(State::newest());
     let allocs = vec![AllocId(1)];
     let jobs = Vec::new();
     let expire = Command::CollectGarbage { allocs, jobs, replies_before: Timestamp(0) };
@@ -87,7 +87,7 @@ fn a_task_and_its_id_are_kept_until_its_end_is_acknowledged() {
 
 #[test]
 fn the_job_of_a_framework_can_only_be_stopped() {
-    let (mut state, _) = cluster(State::default());
+    let (mut state, _) = cluster(State::newest());
     let job = id("my-batch");
     let submit = Command::SubmitJob { spec: service("my-batch", 1), if_version: None };
     for command in [submit, Command::RestartJob { job: job.clone() }] {
@@ -103,7 +103,7 @@ fn the_job_of_a_framework_can_only_be_stopped() {
 /// `f` stands for an ID that Mesos or another cluster has made.
 #[test]
 fn a_purged_framework_with_a_foreign_id_returns_as_a_new_one_without_its_tasks() {
-    let (mut state, epoch) = cluster(State::default());
+    let (mut state, epoch) = cluster(State::newest());
     let job = id("my-batch");
     apply(&mut state, Command::StopJob { job: job.clone(), purge: true }).unwrap();
     assert!(apply(&mut state, subscribe(Some("f"))).is_err(), "its task is still stopping");
@@ -153,7 +153,7 @@ fn a_restore_runs_no_task_again_and_ends_subscriptions() {
 
 #[test]
 fn the_volumes_of_all_tasks_count_for_the_quota() {
-    let (mut state, epoch) = cluster(State::default());
+    let (mut state, epoch) = cluster(State::newest());
     let edit = SettingsPatch { max: [(Measure::Volumes, Some(1))].into(), ..Default::default() };
     let change = ProjectChange::Set(edit.into());
     apply(&mut state, Command::ChangeProject { project: Default::default(), change }).unwrap();
@@ -169,7 +169,7 @@ fn the_volumes_of_all_tasks_count_for_the_quota() {
 
 #[test]
 fn a_project_keeps_only_its_last_removed_frameworks() {
-    let (mut state, _) = cluster(State::default());
+    let (mut state, _) = cluster(State::newest());
     for _ in 0..PROJECT_REMOVED_FRAMEWORKS_KEPT + 3 {
         let Ok(Reply::Subscribed { job, epoch }) = apply(&mut state, subscribe(None)) else {
             panic!()

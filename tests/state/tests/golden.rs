@@ -363,7 +363,7 @@ fn the_bytes_of_a_raised_format_are_pinned() {
 
 #[test]
 fn a_saved_state_that_a_server_of_the_cluster_may_not_know_is_refused() {
-    let newer = State::default();
+    let newer = State::newest();
     let restore = |bytes: Vec<u8>| {
         let length = bytes.len() as u64;
         let checksum = xxhash_rust::xxh3::xxh3_64(&bytes);

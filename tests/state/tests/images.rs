@@ -127,7 +127,7 @@ fn expire_after(state: &mut State, milliseconds: u64) -> bool {
 
 #[test]
 fn a_name_is_only_set_when_all_its_blobs_are_stored_in_its_project() {
-    let mut state = State::default();
+    let mut state = State::newest();
     assert!(refusal(&mut state, stored(0)).contains("push the image again"));
     apply(&mut state, [reserve(0, 10), reserve(1, 10), stored(1)]);
     let other = || "other".parse::<ProjectName>().unwrap();
@@ -146,7 +146,7 @@ fn a_name_is_only_set_when_all_its_blobs_are_stored_in_its_project() {
 
 #[test]
 fn uploads_count_for_the_quota_until_they_fail_or_expire() {
-    let mut state = State::default();
+    let mut state = State::newest();
     apply(&mut state, [reserve(0, 10), stored(0), quota(100), reserve(1, 60)]);
     assert!(refusal(&mut state, reserve(2, 60)).contains("quota"));
     assert!(refusal(&mut state, reserve(1, 91)).contains("quota"));
@@ -160,7 +160,7 @@ fn uploads_count_for_the_quota_until_they_fail_or_expire() {
 
 #[test]
 fn a_version_keeps_its_image_and_a_rollback_returns_to_it() {
-    let mut state = State::default();
+    let mut state = State::newest();
     apply(&mut state, push("app", 1));
     apply(&mut state, [web("app")]);
     apply(&mut state, push("app", 2));
@@ -174,7 +174,7 @@ fn a_version_keeps_its_image_and_a_rollback_returns_to_it() {
 
 #[test]
 fn an_image_from_which_a_job_went_back_returns_only_if_it_is_named() {
-    let mut state = State::default();
+    let mut state = State::newest();
     let restart = || Command::RestartJob { job: id("web") };
     let stop = || Command::StopJob { job: id("web"), purge: false };
     apply(&mut state, push("app", 1));
@@ -193,7 +193,7 @@ fn an_image_from_which_a_job_went_back_returns_only_if_it_is_named() {
 
 #[test]
 fn a_stopped_job_starts_with_its_image_and_never_with_that_of_a_registry() {
-    let mut state = State::default();
+    let mut state = State::newest();
     let start = || Command::RestartJob { job: id("web") };
     let stop = || Command::StopJob { job: id("web"), purge: false };
     apply(&mut state, push("app", 1));
@@ -211,7 +211,7 @@ fn a_stopped_job_starts_with_its_image_and_never_with_that_of_a_registry() {
 
 #[test]
 fn exact_digests_win_over_a_later_push_and_a_repeat_makes_no_version() {
-    let mut state = State::default();
+    let mut state = State::newest();
     apply(&mut state, push("app", 1).into_iter().chain(push("app", 2)));
     apply(&mut state, [web_exactly(1), web_exactly(1)]);
     assert_eq!(pinned(&state, "web"), (1, Some(1)));
@@ -223,7 +223,7 @@ fn exact_digests_win_over_a_later_push_and_a_repeat_makes_no_version() {
 #[test]
 fn only_a_pull_of_a_name_with_a_registry_passes_over_a_pushed_image() {
     for (name, expected) in [("app", Some(1)), ("r.example.org/app", None)] {
-        let mut state = State::default();
+        let mut state = State::newest();
         apply(&mut state, push(name, 1));
         let pull = Some(ImageUpdate { pull: true, ..Default::default() });
         let text = format!("job: web\nimage: {name}\nreplicas: 1\n");
@@ -234,7 +234,7 @@ fn only_a_pull_of_a_name_with_a_registry_passes_over_a_pushed_image() {
 
 #[test]
 fn a_batch_job_with_a_new_image_has_a_new_definition() {
-    let mut state = State::default();
+    let mut state = State::newest();
     let stop = || Command::StopJob { job: id("migrate"), purge: false };
     let migrate = || submit_with("job: migrate\nimage: app\n", None);
     let definition = |state: &State| state.job(&id("migrate")).unwrap().current().submitted_as();
@@ -248,7 +248,7 @@ fn a_batch_job_with_a_new_image_has_a_new_definition() {
 
 #[test]
 fn a_removal_spares_what_is_in_use_and_frees_the_rest_at_once() {
-    let mut state = State::default();
+    let mut state = State::newest();
     apply(&mut state, push("app", 1).into_iter().chain(push("next", 2)));
     apply(&mut state, [web("app")]);
     assert!(refusal(&mut state, remove("app", true)).contains("in use by job"));
@@ -264,7 +264,7 @@ fn a_removal_spares_what_is_in_use_and_frees_the_rest_at_once() {
 
 #[test]
 fn an_image_expires_after_a_day_unless_a_version_needs_it_and_its_name_stays() {
-    let mut state = State::default();
+    let mut state = State::newest();
     apply(&mut state, push("app", 1));
     apply(&mut state, [web("app")]);
     apply(
@@ -281,7 +281,7 @@ fn an_image_expires_after_a_day_unless_a_version_needs_it_and_its_name_stays() {
 
 #[test]
 fn the_newest_names_that_an_expression_may_give_do_not_expire() {
-    let mut state = State::default();
+    let mut state = State::newest();
     let flow = "job: flow\ninputs: { tag: { type: string } }\n\
                 steps: { a: { image: 'docker.io/app:${{ inputs.tag }}' } }\n";
     apply(&mut state, [submit_with(flow, None)]);
@@ -296,7 +296,7 @@ fn the_newest_names_that_an_expression_may_give_do_not_expire() {
 
 #[test]
 fn a_pin_of_an_expired_name_gives_way_to_a_new_push() {
-    let mut state = State::default();
+    let mut state = State::newest();
     apply(&mut state, push("app", 1));
     expire_after(&mut state, IMAGE_KEPT_MS);
     apply(&mut state, [web("app")]);
@@ -310,7 +310,7 @@ fn a_pin_of_an_expired_name_gives_way_to_a_new_push() {
 
 #[test]
 fn an_expired_name_gives_way_at_the_limit() {
-    let mut state = State::default();
+    let mut state = State::newest();
     apply(&mut state, push("old", 1));
     expire_after(&mut state, IMAGE_KEPT_MS);
     apply(&mut state, push("app:0", 2));
@@ -321,7 +321,7 @@ fn an_expired_name_gives_way_at_the_limit() {
 
 #[test]
 fn a_restored_project_runs_the_images_of_its_snapshot() {
-    let mut state = State::default();
+    let mut state = State::newest();
     apply(&mut state, push("app", 1));
     apply(&mut state, [web("app")]);
     apply(&mut state, push("app", 2));

@@ -98,7 +98,7 @@ pub(super) fn arb_change() -> impl Strategy<Value = Command> {
 
 #[test]
 fn a_release_is_accepted_whole_or_not_at_all() {
-    let mut state = State::default();
+    let mut state = State::newest();
     deploy(&mut state, submit(exposed("front")));
     let too_many = Vec::from_iter((0..=RELEASE_JOBS_MAX).map(|i| idle(&format!("j{i}"), "a")));
     let atomic = ReleaseSubmission {
@@ -125,7 +125,7 @@ fn a_release_is_accepted_whole_or_not_at_all() {
 
 #[test]
 fn each_project_with_a_change_gets_a_release() {
-    let mut state = State::default();
+    let mut state = State::newest();
     let file = |command| release(&[idle("web", "a"), in_shop(&idle("web", command))], &[]);
     for command in ["a", "a", "b"] {
         deploy(&mut state, file(command));
@@ -145,7 +145,7 @@ fn each_project_with_a_change_gets_a_release() {
 
 #[test]
 fn single_jobs_write_nothing_of_releases() {
-    let mut state = State::default();
+    let mut state = State::newest();
     for command in [submit(exposed("web")), Command::RestartJob { job: id("web") }] {
         deploy(&mut state, command);
     }
@@ -155,7 +155,7 @@ fn single_jobs_write_nothing_of_releases() {
 
 #[test]
 fn old_releases_are_kept_only_for_their_jobs() {
-    let mut state = State::default();
+    let mut state = State::newest();
     deploy(&mut state, release(&[idle("db", "a"), idle("web", "a")], &[]));
     for round in 0..RELEASES_KEPT + 5 {
         deploy(&mut state, both(&round.to_string()));
@@ -166,7 +166,7 @@ fn old_releases_are_kept_only_for_their_jobs() {
 
 #[test]
 fn an_undo_outlasts_many_restarts() {
-    let mut state = State::default();
+    let mut state = State::newest();
     deploy(&mut state, both("a"));
     deploy(&mut state, both("b"));
     for _ in 0..2 * JOB_VERSIONS_KEPT {
@@ -180,7 +180,7 @@ fn an_undo_outlasts_many_restarts() {
 
 #[test]
 fn a_new_job_of_a_purged_name_is_not_undone() {
-    let mut state = State::default();
+    let mut state = State::newest();
     deploy(&mut state, both("a"));
     deploy(&mut state, both("b"));
     let jobs = vec![id("web")];
@@ -199,7 +199,7 @@ fn a_new_job_of_a_purged_name_is_not_undone() {
 
 #[test]
 fn restores_and_recoveries_end_releases_and_use_no_number_again() {
-    let mut state = State::default();
+    let mut state = State::newest();
     deploy(&mut state, submit(exposed("web")));
     apply(&mut state, [release(&[exposed("site")], &["web"])]);
     let saved = state.clone();
@@ -229,7 +229,7 @@ fn restores_and_recoveries_end_releases_and_use_no_number_again() {
 
 #[test]
 fn a_successor_keeps_its_place_behind_the_job_that_leaves() {
-    let mut state = State::default();
+    let mut state = State::newest();
     deploy(&mut state, submit(exposed("web")));
     apply(&mut state, [release(&[exposed("site")], &["web"])]);
     assert!(standby(&state, "web") < standby(&state, "site"));

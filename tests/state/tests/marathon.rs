@@ -95,7 +95,7 @@ pub(super) fn arb_change() -> impl Strategy<Value = Command> {
 }
 
 fn with_node() -> State {
-    let mut state = State::default();
+    let mut state = State::newest();
     run(&mut state, [register("n1")]);
     state
 }
@@ -164,7 +164,7 @@ fn reserved_disk_is_limited_only_in_a_project_with_a_default() {
     use crate::model::project::SettingsPatch;
     use crate::model::quota::Measure;
     let stored = |default: Option<u64>| {
-        let mut state = State::default();
+        let mut state = State::newest();
         let edit =
             SettingsPatch { defaults: [(Measure::Disk, default)].into(), ..Default::default() };
         let change = crate::state::projects::ProjectChange::Set(edit.into());

@@ -51,7 +51,7 @@ fn names<'s>(state: &'s State, parent: &'s str) -> Vec<&'s str> {
 
 #[test]
 fn each_leader_replaces_the_znode_once() {
-    let mut state = published(State::default());
+    let mut state = published(State::newest());
     run(&mut state, [publish("/mesos", 2), publish("/mesos", 2)]);
     assert_eq!(names(&state, "/mesos"), ["json.info_0000000001"]);
     run(&mut state, [publish("/a/b", 2)]);
@@ -62,7 +62,7 @@ fn each_leader_replaces_the_znode_once() {
 
 #[test]
 fn there_is_no_znode_beside_that_of_a_real_master() {
-    let mut state = published(State::default());
+    let mut state = published(State::newest());
     let path = "/mesos/json.info_0000000001";
     run(&mut state, [create(path), create("/mesos/log_replicas"), publish("/mesos", 1)]);
     assert_eq!(names(&state, "/mesos"), ["json.info_0000000001", "log_replicas"]);
@@ -77,9 +77,9 @@ fn the_znode_does_not_prevent_a_migration_and_is_absent_during_it() {
         let step = ZkImportStep::Start { source: "zk:2181".into(), live: true, again: false };
         Command::ImportZk { name: "m".into(), step: Box::new(step) }
     };
-    let used = run(&mut published(State::default()), [create("/mesos/other"), start()]);
+    let used = run(&mut published(State::newest()), [create("/mesos/other"), start()]);
     assert_eq!(codes(&used), [None, Some(RejectedCode::Conflict)]);
-    let mut state = published(State::default());
+    let mut state = published(State::newest());
     assert_eq!(codes(&run(&mut state, [start(), publish("/mesos", 2)])), [None, None]);
     assert!(names(&state, "/mesos").is_empty());
 }

@@ -172,7 +172,7 @@ fn fire(state: &mut State, name: &str, rule: u64, count: u64) {
 
 #[test]
 fn many_alerts_end_in_several_entries_and_before_their_project() {
-    let mut full = State::default();
+    let mut full = State::newest();
     let put = |number| NotificationChange::PutReceiver(receiver(None, &format!("r{number}")));
     run(&mut full, (0..PROJECT_RECEIVERS_MAX).map(put).map(Command::from));
     fire(&mut full, "rules", 1, ALERTS_MAX as u64);
@@ -191,7 +191,7 @@ fn many_alerts_end_in_several_entries_and_before_their_project() {
 
 #[test]
 fn a_restored_project_has_only_the_saved_rules_and_their_alerts() {
-    let mut state = State::default();
+    let mut state = State::newest();
     let ops = receiver(Some(shop()), "ops");
     run(&mut state, [Command::from(NotificationChange::PutReceiver(ops.clone()))]);
     fire(&mut state, "kept", 1, 1);

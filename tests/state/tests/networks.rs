@@ -81,7 +81,7 @@ pub(super) fn arb_change() -> impl Strategy<Value = Command> {
 }
 
 fn with_nodes(count: u8) -> State {
-    add_nodes(State::default(), count)
+    add_nodes(State::newest(), count)
 }
 
 fn add_nodes(mut state: State, count: u8) -> State {

@@ -34,7 +34,7 @@ fn found() -> Command {
 
 /// A state with the projects bank, blog, and shop, which has a maximum.
 fn cluster(secure: bool) -> State {
-    with_projects(State::default(), secure)
+    with_projects(State::newest(), secure)
 }
 
 fn with_projects(mut state: State, secure: bool) -> State {

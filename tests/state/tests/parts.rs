@@ -23,7 +23,7 @@ fn part(id: u64, number: u32, bytes: &[u8]) -> Command {
 
 #[test]
 fn the_whole_is_applied_once_whatever_the_order_of_its_parts() {
-    let mut state = State::default();
+    let mut state = State::newest();
     let parts = cut(3);
     let whole = Command::WholeRequest { id: 1, parts: 3 };
     for number in [2, 0, 2] {
@@ -51,7 +51,7 @@ fn the_whole_is_applied_once_whatever_the_order_of_its_parts() {
 
 #[test]
 fn parts_of_abandoned_requests_are_bounded_and_can_be_dropped() {
-    let mut state = State::default();
+    let mut state = State::newest();
     let max_parts = u32::try_from(REQUEST_PARTS_BYTES_MAX / REQUEST_PART_BYTES).unwrap();
     let bytes = vec![0; REQUEST_PART_BYTES];
     // The same part again replaces the first one.
@@ -68,7 +68,7 @@ fn parts_of_abandoned_requests_are_bounded_and_can_be_dropped() {
 
 #[test]
 fn bytes_that_are_no_request_are_refused() {
-    let mut state = State::default();
+    let mut state = State::newest();
     apply(&mut state, part(1, 0, b"nonsense")).unwrap();
     let refused = apply(&mut state, Command::WholeRequest { id: 1, parts: 1 }).unwrap_err();
     assert_eq!(refused.code, RejectedCode::Invalid);

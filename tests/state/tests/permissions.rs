@@ -88,7 +88,7 @@ fn restore(state: &mut State, saved: &State) {
 fn all_permissions_include_those_on_images_from_format_6() {
     let has_images = |state: &State| state.all_permissions().any(|one| one.kind == Kind::Images);
     assert!(!has_images(&of_format(5)));
-    assert!(State::default().all_permissions().eq(Permission::all()));
+    assert!(State::newest().all_permissions().eq(Permission::all()));
 }
 
 #[test]
@@ -109,7 +109,7 @@ fn the_upgrade_completes_only_what_had_all_other_permissions() {
 #[test]
 fn a_restore_completes_the_permissions_in_an_older_snapshot_of_another_cluster() {
     let saved = with_callers(of_format(5));
-    let mut newest = State::default();
+    let mut newest = State::newest();
     restore(&mut newest, &saved);
     assert_eq!(with_images(&newest), ["role all", "token all"]);
 
@@ -122,10 +122,10 @@ fn a_restore_completes_the_permissions_in_an_older_snapshot_of_another_cluster()
 
 #[test]
 fn what_is_written_without_images_in_format_6_stays_so() {
-    let mut state = with_callers(State::default());
+    let mut state = with_callers(State::newest());
     // A new leader may propose the raise again.
     upgrade(&mut state);
-    let mut other = State::default();
+    let mut other = State::newest();
     restore(&mut other, &state);
     assert_eq!([with_images(&state), with_images(&other)], [[""; 0]; 2]);
 }

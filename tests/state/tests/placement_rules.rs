@@ -76,7 +76,7 @@ fn a_gang_with_a_missing_or_refused_row_is_not_placed() {
 
 #[test]
 fn avoid_holds_within_a_command_and_ends_with_its_rule() {
-    let mut state = cluster(State::default());
+    let mut state = cluster(State::newest());
     let rows = [("web", 0, "n1"), ("db", 0, "n2"), ("db", 1, "n3"), ("web", 1, "n3")];
     assert_eq!(place(&mut state, &rows.map(|(job, index, node)| (job, index, node, None))), 2);
     run(&mut state, [submit("job: web, replicas: 2")]);

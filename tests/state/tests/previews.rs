@@ -60,7 +60,7 @@ fn a_preview_that_is_restored_after_its_end_is_an_ordinary_project() {
 #[test]
 fn a_template_is_copied_whole_or_not_at_all() {
     for (count, copied) in [(3, 3), (COPIED_VARIABLES_MAX + 1, 0)] {
-        let mut state = State::default();
+        let mut state = State::newest();
         let name = "copy".parse().unwrap();
         let put = |number: usize| Command::PutVariable {
             project: parent().project,

@@ -74,7 +74,7 @@ fn scan(allowed: bool) -> [Command; 2] {
 }
 
 fn cluster() -> State {
-    let mut state = State::default();
+    let mut state = State::newest();
     done(&mut state, [register("n1")]);
     state
 }

@@ -48,7 +48,7 @@ fn the_manual_lists_every_code() {
 fn a_reason_is_stored_as_a_value_and_a_text_of_format_2_stays() {
     let value = Reason::NoHeartbeat { timeout: Millis::from_secs(10) };
     for (mut state, stored) in
-        [(of_format(2), "no heartbeat for 10s".into()), (State::default(), value)]
+        [(of_format(2), "no heartbeat for 10s".into()), (State::newest(), value)]
     {
         let submit = Command::SubmitJob { spec: service("web", 1), if_version: None };
         run(&mut state, [register("n1"), submit, place("web", 1, 0, "n1")]);

@@ -51,7 +51,7 @@ fn apply_at(state: &mut State, at: u64, commands: impl IntoIterator<Item = Comma
 }
 
 fn cluster(spec: Arc<JobSpec>) -> State {
-    let mut state = State::default();
+    let mut state = State::newest();
     let job = spec.name.to_string();
     let commands = [
         Command::FoundCluster { cluster_id: 9 },

@@ -55,7 +55,7 @@ fn a_retry_gets_the_same_refusal_although_no_sentence_is_stored() {
 #[test]
 fn a_retry_stays_refused_and_changes_nothing_after_the_cause_has_gone() {
     for Case { refused, remedy, has_reason } in cases() {
-        for mut state in [of_format(5), State::default()] {
+        for mut state in [of_format(5), State::newest()] {
             let first = send(&mut state, "k", &refused).unwrap_err();
             assert_eq!(first.reason_code().is_some(), has_reason, "{first}");
             upgrade(&mut state);

@@ -27,7 +27,7 @@ fn apply(state: &mut State, commands: impl IntoIterator<Item = Command>) {
 }
 
 fn cluster(cluster_id: u64) -> State {
-    founded(State::default(), cluster_id)
+    founded(State::newest(), cluster_id)
 }
 
 fn founded(mut state: State, cluster_id: u64) -> State {

@@ -11,7 +11,7 @@ fn reloaded(state: &State) -> State {
 fn a_full_command_is_placed_in_one_entry_and_counted() {
     let count = PLACEMENTS_PER_COMMAND_MAX;
     let node = |index: usize| format!("{:063}", index / 2 % 500);
-    let mut state = State::default();
+    let mut state = State::newest();
     run(&mut state, (0..500).map(|number| register(&node(2 * number))));
     run(&mut state, [Command::SubmitJob { spec: service("web", count as u32), if_version: None }]);
     let mut all = Placements::default();
@@ -39,7 +39,7 @@ fn a_full_command_is_placed_in_one_entry_and_counted() {
 fn draining_nodes_are_listed_until_they_are_eligible() {
     let node = || "n2".parse().unwrap();
     let names = |state: &State| Vec::from_iter(state.draining_nodes().map(|one| one.name.clone()));
-    let mut state = State::default();
+    let mut state = State::newest();
     let drain = Command::DrainNode { node: node(), deadline: Default::default() };
     run(&mut state, [register("n1"), register("n2"), drain]);
     assert_eq!([names(&state), names(&reloaded(&state))], [[node()], [node()]]);

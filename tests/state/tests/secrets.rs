@@ -96,7 +96,7 @@ pub(super) fn arb_change() -> impl Strategy<Value = Command> {
 
 #[test]
 fn a_version_is_taken_only_with_its_number_and_the_key_that_seals() {
-    let mut state = State::default();
+    let mut state = State::newest();
     let conflict = Some(RejectedCode::Conflict);
     let commands = [
         put("a", 1, 1),
@@ -118,7 +118,7 @@ fn a_version_is_taken_only_with_its_number_and_the_key_that_seals() {
 
 #[test]
 fn a_user_has_few_logins_and_the_roles_of_patterns_and_groups() {
-    let mut state = State::default();
+    let mut state = State::newest();
     let bind = |role, subject| RoleChange::Bind(binding(role, subject, None)).into();
     run(&mut state, [issuer("sso"), issuer("ci"), bind("viewer", "user:sso/a*")]);
     run(&mut state, [bind("operator", "group:sso/web"), bind("admin", "group:ci/web")]);

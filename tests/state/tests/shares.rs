@@ -34,7 +34,7 @@ fn name(project: &str) -> ProjectName {
 
 /// With the projects `big` and `small`, and one event of each.
 fn cluster() -> State {
-    with_projects(State::default())
+    with_projects(State::newest())
 }
 
 fn with_projects(mut state: State) -> State {
@@ -308,7 +308,7 @@ fn a_project_leaves_service_ports_to_others_unless_it_is_the_only_one() {
     let fill = |state: &mut State| {
         (0..6).filter(|number| accepts(state, chosen(&format!("big/j{number}"), 2000))).count()
     };
-    assert_eq!(fill(&mut State::default()), 5);
+    assert_eq!(fill(&mut State::newest()), 5);
     let state = &mut cluster();
     assert_eq!(fill(state), 4);
     assert!(!accepts(state, with_ports("big/named", ServicePort::Fixed(19_999), 1)));
@@ -341,7 +341,7 @@ fn a_project_leaves_certificates_to_others_unless_it_is_the_only_one() {
         let names = state.acme_names(&config, Timestamp(1));
         names.iter().filter(|name| name.as_str().contains(project)).count()
     };
-    let state = &mut State::default();
+    let state = &mut State::newest();
     apply_all(state, (0..3).map(|job| with_hosts("big", job * 4000..(job + 1) * 4000)));
     assert_eq!(ordered(state, "big"), CERTIFICATES_MAX);
     apply_all(state, [with_hosts("small", 0..1000)]);
@@ -434,7 +434,7 @@ fn the_fingerprint_without_the_caller_is_in_snapshots() {
 
 #[test]
 fn a_snapshot_has_each_alert_once() {
-    for (start, copies) in [(of_format(3), 4), (State::default(), 1)] {
+    for (start, copies) in [(of_format(3), 4), (State::newest(), 1)] {
         let mut state = with_projects(start);
         let one =
             Alert { annotations: [("summary".into(), "a text".into())].into(), ..alert("big", 0) };

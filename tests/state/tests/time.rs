@@ -14,7 +14,7 @@ fn entry(state: &mut State, at: Timestamp, request: Request) -> Result<Reply, Re
 }
 
 fn begun(at: Timestamp) -> State {
-    let mut state = State::default();
+    let mut state = State::newest();
     entry(&mut state, at, Command::FoundCluster { cluster_id: 1 }.into()).unwrap();
     state
 }

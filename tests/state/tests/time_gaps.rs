@@ -33,7 +33,7 @@ fn request(key: u8, next_key: u8, expired_at: Timestamp) -> ReadmissionRequest {
 }
 
 /// The index of the entry that admits `n1`.
-const ISSUE: u64 = 4;
+const ISSUE: u64 = 3;
 
 #[derive(Clone)]
 struct Site {
@@ -43,7 +43,7 @@ struct Site {
 
 impl Site {
     fn new() -> Self {
-        let mut site = Self { state: State::default(), now: START };
+        let mut site = Self { state: State::newest(), now: START };
         site.mark();
         site
     }

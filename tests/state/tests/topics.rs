@@ -138,7 +138,7 @@ struct Shop(State);
 
 impl Shop {
     fn new(spec: TopicSpec, subscription: SubscriptionSpec) -> Self {
-        Self::on(State::default(), spec, subscription)
+        Self::on(State::newest(), spec, subscription)
     }
 
     fn on(state: State, spec: TopicSpec, subscription: SubscriptionSpec) -> Self {

@@ -5,7 +5,7 @@ use super::*;
 #[test]
 fn a_checkpoint_finds_only_the_jobs_that_changed() {
     let submit = |name| Command::SubmitJob { spec: service(name, 1), if_version: None };
-    let mut state = State::default();
+    let mut state = State::newest();
     run(&mut state, [register("n0"), submit("a"), submit("b")]);
     run(&mut state, [place("a", 1, 0, "n0"), place("b", 1, 0, "n0")]);
     let checkpoint = state.job_checkpoint();
@@ -20,7 +20,7 @@ fn a_checkpoint_finds_only_the_jobs_that_changed() {
 
 #[test]
 fn small_jobs_come_first_and_then_old_ones() {
-    let mut state = State::default();
+    let mut state = State::newest();
     run(&mut state, [register("n0")]);
     for (name, replicas) in [("a", 2), ("c", 1), ("b", 1)] {
         let submit = Command::SubmitJob { spec: service(name, replicas), if_version: None };
@@ -36,7 +36,7 @@ proptest! {
     fn totals_and_checkpoints_follow_every_command(
         commands in prop::collection::vec(arb_command(), 1..80),
     ) {
-        let mut state = State::default();
+        let mut state = State::newest();
         for command in commands {
             let before = state.clone();
             run(&mut state, [command]);

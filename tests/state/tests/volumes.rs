@@ -28,7 +28,7 @@ fn with_data(keys: &str) -> std::sync::Arc<JobSpec> {
 }
 
 fn cluster() -> State {
-    let mut state = State::default();
+    let mut state = State::newest();
     run(&mut state, [register("n1"), register("n2")]);
     state
 }

@@ -29,7 +29,7 @@ struct World {
 impl World {
     fn new() -> Self {
         let caller = ZkCaller { ids: vec![id("ip", "127.0.0.1")], ..ZkCaller::default() };
-        let mut world = Self { state: State::default(), index: 0, now: 1_000, caller };
+        let mut world = Self { state: State::newest(), index: 0, now: 1_000, caller };
         world.caller = world.open();
         world
     }

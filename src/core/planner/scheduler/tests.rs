@@ -22,7 +22,7 @@ pub(super) struct World {
 impl World {
     /// Nodes `n0`, `n1`, ... in zones a, b, c, each with that much CPU and as much memory.
     pub(super) fn new(cpus: &[u64]) -> Self {
-        let mut world = Self { state: State::default(), now: Timestamp(1_000_000) };
+        let mut world = Self { state: State::newest(), now: Timestamp(1_000_000) };
         for (i, cpu) in cpus.iter().enumerate() {
             let mut node = Node::example(&format!("n{i}"));
             node.resources =
@@ -250,12 +250,10 @@ fn a_replica_stays_with_its_data_or_waits_and_says_why() {
     // Another replica has no data yet, and is free to go elsewhere.
     world.submit(&with_data(service("db", 2, 1000, 50)));
     assert_ne!(world.place("db", 1, None).unwrap(), home);
-    // The operator says that the node is gone, and the data with it.
+    // The removal of a node is no consent to start without its data.
     world.state_of(home.as_str(), NodeState::Lost);
     world.apply(Command::RemoveNode { node: home.clone() });
-    let said = world.state.events_after(world.state.last_event() - 1).unwrap()[0].event.clone();
-    assert!(format!("{said:?}").contains("given up, that of db.0"), "{said:?}");
-    assert_ne!(world.place("db", 0, None).unwrap(), home);
+    assert!(why(&mut world).contains(home.as_str()));
 }
 
 #[test]

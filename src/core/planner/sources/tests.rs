@@ -28,7 +28,7 @@ struct Fixture {
 
 impl Fixture {
     fn new(prune: bool) -> Self {
-        Self::on(State::default(), prune)
+        Self::on(State::newest(), prune)
     }
 
     fn on(state: State, prune: bool) -> Self {
@@ -246,21 +246,23 @@ fn a_reverted_version_waits_for_a_commit_or_a_request() {
     f.scale(2);
     assert_eq!(f.push("2", &[bad]), "idle");
     assert_eq!(health(&f.state, &f.id, &f.source(), f.now), SourceHealth::Degraded);
-    assert_eq!(f.push("3", &[bad]), "a");
+    assert_eq!(f.push("3", &[bad]), "", "a commit without effect");
+    assert_eq!(f.push("4", &[bad, B]), "a b");
     f.end_deployment(true);
     f.act(SourceAction::Request(SyncRequest::default()));
-    assert_eq!(f.push("3", &[bad]), "a");
+    assert_eq!(f.push("4", &[bad, B]), "a");
 }
 
 #[test]
 fn a_rollback_holds_until_a_newer_commit() {
     let mut f = Fixture::new(false);
-    f.push("1", &[]);
-    f.push("2", &[]);
-    f.act(SourceAction::Rollback { by: "ann".into(), to: None, prune: false, accept_empty: false });
-    f.push("2", &[]);
+    f.push("1", &[A]);
+    f.push("2", &[A, B]);
+    let to = Some("1".into());
+    f.act(SourceAction::Rollback { by: "ann".into(), to, prune: false, accept_empty: false });
+    f.push("2", &[A]);
     assert_eq!((f.due(), f.source().synced()), (NextSync::Idle, Some("1")));
-    f.push("3", &[]);
+    f.push("3", &[A, C]);
     assert_eq!(f.source().synced(), Some("3"));
 }
 
@@ -299,7 +301,7 @@ fn only_a_soaked_commit_is_taken_and_never_an_older_one() {
         soaked_commit(&f.state, &source, &f.id, f.now).unwrap().unwrap_or_default()
     };
     for (commit, before) in [("1", ""), ("2", "1")] {
-        f.push(commit, &[]);
+        f.push(commit, &[&format!("{{ job: w, steps: {{ s: {{ run: x{commit} }} }} }}")]);
         f.step(health_step(&f.state, &f.id, f.now).unwrap()).unwrap();
         assert_eq!(taken(&f, None), before);
         f.now = f.now + Millis(10);

@@ -116,18 +116,18 @@ pub(super) fn place(name: &str, rows: impl Iterator<Item = PlacementRow>) -> Vec
 
 impl StateBuilder {
     pub(super) fn new(divisor: usize) -> Self {
-        Self { state: State::default(), divisor: divisor.max(1), shared: BTreeMap::new() }
+        Self { state: State::newest(), divisor: divisor.max(1), shared: BTreeMap::new() }
     }
 
     /// The state and the commands of a case.
     pub(super) fn prepare(&mut self, case: &Case) -> (State, Vec<Command>) {
-        self.state = State::default();
+        self.state = State::newest();
         let create =
             ProjectChange::Create { edit: Box::default(), inactive: false, by: String::new() };
         let first = Command::RegisterNode { spec: node(0) };
         self.apply([project(create), first]);
         let commands = (case.prepare)(self);
-        (std::mem::take(&mut self.state), commands)
+        (std::mem::replace(&mut self.state, State::newest()), commands)
     }
 
     /// A size, divided as the options say.

@@ -29,7 +29,7 @@ pub(super) struct MemoryCluster {
 impl MemoryCluster {
     pub(super) fn new(nodes: Vec<NodeSpec>) -> Result<Self, BenchError> {
         let now = Timestamp(1_800_000_000_000);
-        let mut cluster = Self { state: State::default(), planner: Planner::default(), now };
+        let mut cluster = Self { state: State::newest(), planner: Planner::default(), now };
         for spec in nodes {
             cluster.apply(Command::RegisterNode { spec })?;
         }

@@ -221,7 +221,7 @@ mod tests {
         assert_eq!(
             (
                 token.created_by.as_str(),
-                row(&token, &ClusterState::default(), Timestamp(1007)).expired
+                row(&token, &ClusterState::newest(), Timestamp(1007)).expired
             ),
             ("admin", true)
         );

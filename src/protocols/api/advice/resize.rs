@@ -204,7 +204,7 @@ mod tests {
         let file = "job: web\nreplicas: 1\nimage: nginx:1\nlegacy_environment: compose\n\
                     registry: { username: ann, password: hush }\n";
         let spec = Arc::new(read(file, Format::Yaml).unwrap().remove(0));
-        let mut state = ClusterState::default();
+        let mut state = ClusterState::newest();
         let id = spec.id();
         assert!(apply(&mut state, Command::SubmitJob { spec, if_version: None }));
         let mut expected = (**state.job(&id).unwrap().spec()).clone();

@@ -468,7 +468,7 @@ mod tests {
     use crate::state::{Command, Stamp};
 
     fn placed(files: &[&str]) -> State {
-        let mut state = State::default();
+        let mut state = State::newest();
         let now = Timestamp(1_000_000);
         let apply = |state: &mut State, command: Command| {
             let stamp = Stamp { index: state.stamp().index + 1, at: now };

@@ -225,7 +225,7 @@ mod tests {
     }
 
     fn has_warning(changes: &[TopicChange], viewer: &str, text: &str) -> bool {
-        let mut state = State::default();
+        let mut state = State::newest();
         let changes = changes.iter().cloned().map(Command::from);
         for (index, command) in (1..).zip(changes) {
             state.apply(Stamp { index, at: NOW }, &command.into()).reply.unwrap();

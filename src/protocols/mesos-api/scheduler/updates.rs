@@ -174,7 +174,7 @@ mod tests {
 
     #[test]
     fn unacknowledged_updates_are_bounded_and_repeated_less_and_less() {
-        let mut state = State::default();
+        let mut state = State::newest();
         let mut apply = |command: Command| {
             state.apply_to_completion(Stamp::default(), &command.into()).reply.unwrap()
         };

@@ -351,7 +351,7 @@ mod tests {
 
     #[test]
     fn expired_events_count_as_a_change_of_access() {
-        let mut state = State::default();
+        let mut state = State::newest();
         expire_events(&mut state);
         assert!(may_have_changed_access(&state, 0));
         assert!(!may_have_changed_access(&state, state.last_event() - 10));

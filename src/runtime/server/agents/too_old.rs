@@ -99,7 +99,7 @@ mod tests {
             NodeSpec { version: "0.4.0".into(), capabilities: None, ..Node::example("n1").spec };
         let capabilities = Some(Capabilities::of_agent());
         let spec = NodeSpec { version: "0.5.0".into(), capabilities, ..old.clone() };
-        let mut state = State::default();
+        let mut state = State::newest();
         apply(&mut state, Command::RegisterNode { spec });
         for _ in 0..2 {
             let node = state.node(&old.name).unwrap();

@@ -178,7 +178,7 @@ mod tests {
     #[test]
     fn a_pending_alert_on_the_copies_of_an_image_follows_its_text() {
         let rule = RULES.iter().find(|rule| rule.name == "ImageCopiesMissing").unwrap();
-        let mut state = State::default();
+        let mut state = State::newest();
         let apply = |state: &mut State, command: Command| {
             let stamp = Stamp { index: state.stamp().index + 1, at: Timestamp(0) };
             state.apply(stamp, &command.into()).reply.unwrap();

@@ -65,7 +65,7 @@ impl Cluster {
     fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let mut cluster = Self {
-            state: State::default(),
+            state: State::newest(),
             store: SeriesStore::open(dir.path(), 1 << 30, BEGIN).unwrap(),
             monitor: AnomalyMonitor::default(),
             now: BEGIN,

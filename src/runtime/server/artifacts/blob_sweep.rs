@@ -116,7 +116,7 @@ mod tests {
         let old = blob_id("default", b"old");
         let new = blob_id("default", b"new");
         let listed = BTreeSet::from([old.clone(), new.clone()]);
-        let mut state = State::default();
+        let mut state = State::newest();
         reserve(&mut state, &new);
         let mut sweep = BlobSweep::default();
         assert!(sweep.unneeded(&listed, &state).is_empty());
@@ -131,7 +131,7 @@ mod tests {
     async fn a_blob_whose_row_a_restore_has_removed_is_held() {
         let id = blob_id("default", b"a");
         let listed = BTreeSet::from([id.clone()]);
-        let saved = State::default();
+        let saved = State::newest();
         let mut sweep = BlobSweep::default();
         sweep.start_empty(&saved);
         let restored = saved.after_restore(&saved, &RestoreOptions::default(), Timestamp(9));

@@ -205,7 +205,7 @@ impl BackupAttempt<'_> {
         let at = self.controller.vault.consensus().state_time();
         let state = self.controller.state();
         let cluster = Some(state.cluster_id());
-        // The format may have risen during the run.
+        // The backup may have been taken over during the run.
         let plan = state.backup_plans().get(&self.plan.id).map_or(self.plan, |plan| &**plan);
         let is_guest = plan.expiry.is_guest;
         BackupSnapshot {

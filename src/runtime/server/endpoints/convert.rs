@@ -272,7 +272,7 @@ mod tests {
 
     #[test]
     fn an_app_leaves_mesos_dns_when_its_project_gets_its_own_ids() {
-        let mut state = State::default();
+        let mut state = State::newest();
         for project in ["staging", "default"] {
             let file = format!(
                 "{{ job: web, project: {project}, image: a, replicas: 1, \
@@ -320,7 +320,7 @@ mod tests {
                 Command::SubmitJob { spec: spec.into(), if_version: None },
                 Command::Place(Box::new(rows)),
             ];
-            let mut state = State::default();
+            let mut state = State::newest();
             for (index, command) in (1..).zip(commands) {
                 let _ = state.apply(Stamp { index, at: Timestamp(index) }, &command.into());
             }
@@ -362,7 +362,7 @@ mod tests {
             (submit("b", "depends_on: { migrate: completed }"), Some("a.example")),
             (place(2), Some("b.example")),
         ];
-        let mut state = State::default();
+        let mut state = State::newest();
         for (index, (command, expected)) in (1..).zip(steps) {
             state.apply(Stamp { index, at: Timestamp(index) }, &command.into()).reply.unwrap();
             let Some(expected) = expected else { continue };

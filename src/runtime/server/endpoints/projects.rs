@@ -155,7 +155,7 @@ mod tests {
             previous: None,
             step: None,
         });
-        let mut state = State::default();
+        let mut state = State::newest();
         apply(&mut state, Command::RegisterNode { spec: node });
         submit(&mut state, "http", port, ALLOW);
         apply(&mut state, Command::Place(Box::new(rows)));
@@ -254,7 +254,7 @@ mod tests {
                     expose: { http: { host: a.example } } }";
         let spec = orch_jobfile::read(file, orch_jobfile::Format::Yaml).unwrap().remove(0);
         let job = spec.id();
-        let mut state = State::default();
+        let mut state = State::newest();
         for (command, count) in [
             (Command::SubmitJob { spec: spec.into(), if_version: None }, 0),
             (Command::StopJob { job: job.clone(), purge: false }, 1),

@@ -423,7 +423,7 @@ mod tests {
 
     /// A state in which each of these nodes became ready so many seconds before [`TIME`].
     fn nodes(ages: &[(&str, u64)]) -> State {
-        let mut state = State::default();
+        let mut state = State::newest();
         let mut oldest_first = ages.to_vec();
         oldest_first.sort_by_key(|(_, age)| std::cmp::Reverse(*age));
         for (index, (name, age)) in (1..).zip(oldest_first) {

@@ -115,7 +115,7 @@ mod tests {
 
     impl Leader {
         fn with_named_node() -> Self {
-            let mut state = State::default();
+            let mut state = State::newest();
             let mut spec = Node::example("n1").spec;
             spec.address = "n1.example".into();
             apply(&mut state, Command::RegisterNode { spec });

@@ -249,7 +249,7 @@ mod tests {
 
     #[test]
     fn a_refused_proxy_is_recorded_without_capabilities_and_is_lost_only_when_it_is_silent() {
-        let mut state = State::default();
+        let mut state = State::newest();
         let name: NodeName = "p1".parse().unwrap();
         stored_after(&mut state, Some(Capabilities::of_proxy()));
         let reports = ProxyReports::default();
@@ -266,7 +266,7 @@ mod tests {
 
     #[test]
     fn the_record_follows_the_reported_capabilities() {
-        let mut state = State::default();
+        let mut state = State::newest();
         let sent = Some(Capabilities::of_proxy());
         assert_eq!(stored_after(&mut state, sent.clone()), sent);
     }

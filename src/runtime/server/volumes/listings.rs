@@ -392,7 +392,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_node_is_asked_once_for_each_reconnection_and_not_for_its_first_connection() {
-        let mut state = State::default();
+        let mut state = State::newest();
         let mut spec = Node::example("n1").spec;
         spec.version = "0.4.0".into();
         let name = spec.name.clone();
@@ -412,7 +412,7 @@ mod tests {
     #[test]
     fn only_a_move_of_another_cluster_or_from_before_a_recovery_is_unknown() {
         let is_unknown = |cluster_id: u64, recovery: u64| {
-            let mut state = State::default();
+            let mut state = State::newest();
             crate::tests::apply(&mut state, Command::FoundCluster { cluster_id: 9 });
             let target_node = "n2".to_owned();
             let handover =

@@ -282,7 +282,7 @@ mod tests {
                 let token =
                     ApiToken { role: role.parse().ok(), ..ApiToken::named("ci".parse().unwrap()) };
                 let caller = Caller::internal(Some(token), Vec::new());
-                assert_eq!(check_jobs(&caller, &State::default(), Read, &jobs).is_ok(), is_allowed);
+                assert_eq!(check_jobs(&caller, &State::newest(), Read, &jobs).is_ok(), is_allowed);
             }
         }
     }
@@ -297,7 +297,7 @@ mod tests {
             let token =
                 ApiToken { role: role.parse().ok(), ..ApiToken::named("ci".parse().unwrap()) };
             let caller = Caller::internal(Some(token), Vec::new());
-            assert_eq!(check_jobs(&caller, &State::default(), Read, &jobs).is_ok(), is_allowed);
+            assert_eq!(check_jobs(&caller, &State::newest(), Read, &jobs).is_ok(), is_allowed);
         }
     }
 }

@@ -238,7 +238,7 @@ mod tests {
     }
 
     fn state_of(changes: impl IntoIterator<Item = VariableChange>) -> State {
-        let mut state = State::default();
+        let mut state = State::newest();
         for change in changes {
             state
                 .apply(Stamp::default(), &crate::state::Command::from(change).into())

@@ -325,7 +325,7 @@ mod tests {
         let file = "job: web\nimage: nginx:1\nresources: { cpu: 0.1, memory: 1Gi }\n";
         let spec = read(file, Format::Yaml).unwrap().remove(0);
         let labels = Labels::new("", [(JOB, "web"), (TASK, spec.tasks[0].name.as_str())]);
-        let mut state = State::default();
+        let mut state = State::newest();
         let id = spec.id();
         let at = Timestamp(1);
         let submit = Command::SubmitJob { spec: spec.into(), if_version: None };

@@ -254,10 +254,10 @@ mod tests {
             started_at: Timestamp(1),
             changed_at: Timestamp(1),
         };
-        let done = row(&State::default(), &one);
+        let done = row(&State::newest(), &one);
         assert!(done.message.contains("came too late; volume data is incomplete"), "{done:?}");
         assert!(!done.volumes[0].in_doubt);
         one.phase = OperationPhase::Cancelled;
-        assert!(row(&State::default(), &one).volumes[0].in_doubt);
+        assert!(row(&State::newest(), &one).volumes[0].in_doubt);
     }
 }

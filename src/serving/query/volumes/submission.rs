@@ -116,7 +116,7 @@ mod tests {
             ("tmpfs: /tmp, artifacts: ['**/*.xml', out]", 0),
         ] {
             let spec = job(&format!("steps: {{ it: {{ image: x, {keys} }} }}"));
-            assert_eq!(warnings(&State::default(), &spec, &[]).len(), count, "{keys}");
+            assert_eq!(warnings(&State::newest(), &spec, &[]).len(), count, "{keys}");
         }
     }
 
@@ -125,7 +125,7 @@ mod tests {
         let with = |volume| {
             job(&format!("image: x, legacy_environment: compose, volumes: ['{volume}:/d']"))
         };
-        let mut state = State::default();
+        let mut state = State::newest();
         let submit = Command::SubmitJob { spec: with("a_b_data").into(), if_version: None };
         state
             .apply_to_completion(Stamp { index: 1, ..state.stamp() }, &submit.into())

@@ -25,7 +25,7 @@ fn let_billing_publish(shop: &mut Shop) {
 fn a_subscriber_that_reads_nothing_does_not_stop_the_owner() {
     // Format 3 has let the owner pay for it.
     for (start, expected) in
-        [(of_format(3), Err(TopicErrorKind::Quota)), (State::default(), Ok((301, false)))]
+        [(of_format(3), Err(TopicErrorKind::Quota)), (State::newest(), Ok((301, false)))]
     {
         let mut shop = Shop::on(start, plain(), once());
         shop.apply(quota("shop", 120_000));

@@ -16,7 +16,7 @@ const EPHEMERAL: i32 = 1;
 impl World {
     /// The next entry has the index 1, as the steps of `imports` expect.
     fn without_session() -> Self {
-        Self { state: State::default(), index: 0, now: 1_000, caller: ZkCaller::default() }
+        Self { state: State::newest(), index: 0, now: 1_000, caller: ZkCaller::default() }
     }
 
     fn step(&mut self, step: ZkImportStep) {

@@ -43,7 +43,7 @@ fn delete(project: ProjectName) -> Command {
 impl Fixture {
     /// With a preview of `pr/1`.
     fn start() -> Self {
-        let mut fixture = Self { state: State::default(), now: Timestamp(1) };
+        let mut fixture = Self { state: State::newest(), now: Timestamp(1) };
         assert!(fixture.apply(put("").on(&parent())));
         assert_eq!(fixture.poll("main=a other=a pr/1=a"), "pr/1");
         fixture

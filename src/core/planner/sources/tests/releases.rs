@@ -14,7 +14,7 @@ const MIGRATE: &str = "{ job: migrate, image: x, retries: 0 }";
 const IDLE: &str = "{ job: a, image: x, replicas: 0 }";
 
 pub(super) fn fixture() -> Fixture {
-    fixture_on(State::default())
+    fixture_on(State::newest())
 }
 
 fn fixture_on(state: State) -> Fixture {
@@ -288,7 +288,7 @@ fn a_soaked_commit_that_is_taken_back_before_it_is_applied_is_given_up() {
 }
 
 #[test]
-fn what_an_earlier_run_deploys_over_a_release_is_drift() {
+fn an_earlier_run_does_not_deploy_over_a_release() {
     let ci = CI.replace("trigger: { push: one }", "trigger: { push: one, overlap: allow }");
     let mut f = fixture();
     f.push("1", &[IDLE, &ci]);
@@ -296,8 +296,6 @@ fn what_an_earlier_run_deploys_over_a_release_is_drift() {
     f.answer("ci.2", true);
     assert!(f.settle());
     f.answer("ci.1", true);
-    assert!(!f.settle() && f.image() == "a:1");
-    f.push("2", &[IDLE, &ci]);
     assert!(f.settle() && f.image() == "a:2");
 }
 

@@ -48,7 +48,7 @@ struct Scenario {
 impl Scenario {
     fn new(nodes: &[&str]) -> Self {
         let now = Timestamp(20_000 * DAY * 1000);
-        let mut this = Self { state: State::default(), now, firing: BTreeMap::new() };
+        let mut this = Self { state: State::newest(), now, firing: BTreeMap::new() };
         nodes.iter().for_each(|name| this.register(name));
         this
     }

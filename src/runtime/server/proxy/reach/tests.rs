@@ -20,7 +20,7 @@ fn web(keys: &str) -> JobSpec {
 
 /// A cluster whose node `n1` on the host `one` has `--network-proxy`.
 fn cluster() -> State {
-    let mut state = State::default();
+    let mut state = State::newest();
     let mut spec = Node::example("n1").spec;
     for (key, value) in [
         (SUPPORT_ATTRIBUTE, "kernel"),

@@ -16,11 +16,12 @@ fn before_move() -> Site {
 fn moved(mut site: Site) -> Site {
     site.begin("n0", "n1");
     site.finish();
+    report_move(&mut site, "n0", "n1");
     site
 }
 
 fn restored(old: Site) -> Site {
-    let mut site = Site { disks: old.disks.clone(), ..Site::new() };
+    let mut site = Site { disks: old.disks.clone(), sent: old.sent.clone(), ..Site::new() };
     site.cluster.apply(Command::FoundCluster { cluster_id: 2 });
     site.restore(&old.snapshot());
     site
@@ -89,8 +90,8 @@ fn a_later_move_back_makes_the_job_wait_for_a_choice() {
 fn a_copy_whose_agent_has_started_a_task_on_it_is_no_longer_outdated() {
     for (is_unused, expected) in [(true, "n1"), (false, "volume data has several copies")] {
         let mut site = recovered(moved(before_move()));
-        if is_unused {
-            report_move(&mut site, "n0", "n1");
+        if !is_unused {
+            site.sent.clear();
         }
         let found = destination(&mut site);
         assert!(found.starts_with(expected), "{found}");
