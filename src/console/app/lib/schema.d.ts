@@ -1172,24 +1172,21 @@ export interface components {
             /**
              * Format: int32
              * @description The number of monthly snapshots to keep. For example, 6 keeps the last snapshot of each of
-             *     the last 6 months that have snapshots. Works only once all servers run orch 0.5 or later
-             *     (storage format 5).
+             *     the last 6 months that have snapshots.
              * @default null
              */
             keep_monthly: number | null;
             /**
              * Format: int32
              * @description The number of weekly snapshots to keep. For example, 8 keeps the last snapshot of each of
-             *     the last 8 weeks that have snapshots. Works only once all servers run orch 0.5 or later
-             *     (storage format 5).
+             *     the last 8 weeks that have snapshots.
              * @default null
              */
             keep_weekly: number | null;
             /**
              * Format: int32
              * @description The number of yearly snapshots to keep. For example, 3 keeps the last snapshot of each of
-             *     the last 3 years that have snapshots. Works only once all servers run orch 0.5 or later
-             *     (storage format 5).
+             *     the last 3 years that have snapshots.
              * @default null
              */
             keep_yearly: number | null;
@@ -1256,8 +1253,8 @@ export interface components {
              */
             bytes: number;
             /**
-             * @description The ID of the cluster that made the snapshot. Absent if the snapshot was made by an agent
-             *     older than version 0.5.0, which does not record the ID.
+             * @description The ID of the cluster that made the snapshot. Absent if the snapshot was made before
+             *     orch 0.5.0.
              */
             cluster_id?: string | null;
             /** @description The names of the volumes in the snapshot, or `cluster` if it has the cluster's state. */
@@ -1274,8 +1271,8 @@ export interface components {
             id: string;
             /**
              * @description Whether the snapshot may be inconsistent. True if the job that uses the volumes kept running
-             *     during the backup, and files changed in that time. Agents older than version 0.5.0 don't
-             *     record such changes.
+             *     during the backup, and files changed in that time. Snapshots from before orch 0.5.0 have
+             *     no record of such changes.
              */
             may_be_torn?: boolean;
             /**
@@ -4328,9 +4325,8 @@ export interface components {
         /** @description The response with the details of one node. A node is a host that runs an agent. */
         NodeStatus: components["schemas"]["NodeRow"] & {
             /**
-             * @description The names of the features that the node's agent supports. Absent if the agent or a server is
-             *     older than orch 0.5, or if the servers still store the cluster's state in a format from
-             *     before orch 0.5 (below format 5).
+             * @description The names of the features that the node's agent supports. Absent if the agent has not
+             *     connected since it ran a release before orch 0.5.
              */
             capabilities?: string[] | null;
             drain?: components["schemas"]["DrainRow"] | null;
@@ -7214,10 +7210,7 @@ export interface components {
         };
         /** @description A response that describes the orch executable that a server is running. */
         ProgramReply: {
-            /**
-             * @description The CPU architecture of the executable, such as `x86_64` or `aarch64`. Absent if the server
-             *     runs orch 0.4.0 or earlier.
-             */
+            /** @description The CPU architecture of the executable, such as `x86_64` or `aarch64`. */
             architecture?: string | null;
             /** @description An identifier that changes with every start of the server. */
             instance: string;
@@ -11597,7 +11590,7 @@ export interface components {
             /**
              * Format: int32
              * @description The version of the storage format that the cluster uses for its state. It is the newest
-             *     format that all servers support. Release 0.5 supports format 5.
+             *     format that all servers support.
              */
             format: number;
             /** @description The servers, ordered by name. */

@@ -15,7 +15,7 @@ use crate::handle::Inner;
 use crate::model::node::{Node, NodeSpec, NodeState};
 use crate::state::{Command, Request};
 
-/// The longest pause of those agents after an attempt.
+/// The longest pause of those agents after an attempt. Internal.
 const BACKOFF_MAX: Duration = Duration::from_secs(3);
 /// How long they wait for a server that is down.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
