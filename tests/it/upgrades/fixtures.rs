@@ -60,16 +60,17 @@ pub const REPOSITORIES: &str = "/tmp/orch-fixture-repositories";
 pub const SAVED_LINE: &str = "a line that is saved";
 
 /// Fields of replies that a restore from another cluster changes: it pauses pools, backups and
-/// receivers, measures the health of sources again, and brings no keys of nodes, proxies or moves
-/// back.
-const RESET_BY_RESTORE: [(&str, &[&str]); 7] = [
+/// receivers, measures the health of sources again, and brings no keys of nodes, proxies, moves or
+/// operations on volumes back.
+const RESET_BY_RESTORE: [(&str, &[&str]); 8] = [
     ("/v1/backups/nightly", &["status", "next_run_at"]),
     ("/v1/pools", &["state", "warnings"]),
-    ("/v1/proxies", &["lost"]),
+    ("/v1/proxies", &["lost", "warnings"]),
     ("/v1/receivers", &["state"]),
     ("/v1/sources/shop?project=shop", &["healthy_since"]),
     ("/v1/tunnels", &["port", "public_key"]),
     ("/v1/volume-moves", &["items"]),
+    ("/v1/volume-operations", &["items"]),
 ];
 
 /// What is in a fixture.

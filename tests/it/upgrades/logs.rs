@@ -1,8 +1,8 @@
 //! This program starts on the directories below `tests/fixtures/logs`, which `tests/upgrade/record`
 //! has had the real programs write, and has ended by SIGKILL:
 //!
-//! - one named after each release: a whole workload without a snapshot;
-//! - `0.1.0-to-0.5.0`: the same, by each of these releases in turn;
+//! - one named after a release: a whole workload without a snapshot;
+//! - `FIRST-to-LAST`: the same, by each of these releases in turn;
 //! - `three-servers-0.4.0`: `s1` led and has entries that no other has, `s2` has an earlier
 //!   snapshot, and `s3` has none and is far behind.
 //!
@@ -11,6 +11,7 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::path::Path;
+use std::sync::Once;
 
 use orch::state::format::{FORMAT, FORMAT_MIN};
 use serde::Deserialize;
@@ -24,6 +25,8 @@ use crate::support::zookeeper_client::Client;
 use crate::support::{Cluster, LONG, LoopbackAddress, Namespace, SHORT, orch_with, wait_until};
 
 const THREE_SERVERS: &str = "three-servers-0.4.0";
+/// All other directories.
+const WHOLE_LOGS: &[&str] = &["0.2.0", "0.3.0", "0.3.0-to-0.5.0", "0.4.0", "0.5.0"];
 
 /// What is in such a directory.
 #[derive(Debug, Deserialize)]
@@ -42,23 +45,33 @@ struct Manifest {
     tokens: BTreeMap<String, String>,
 }
 
-/// Servers that don't run yet, at the time and the addresses of their fixture. The calling thread
-/// enters a network namespace, since their state has addresses that they call.
+/// Enters a network with the servers' addresses, since their states have addresses that they call.
+/// Only once, because the threads of the HTTP client stay in the first one.
+fn enter_own_network() {
+    static ENTERED: Once = Once::new();
+    ENTERED.call_once(|| {
+        let namespace = Namespace::new("logs");
+        for address in ["192.0.2.1", "192.0.2.2", "192.0.2.3"] {
+            namespace.ip(&["address", "add", address, "dev", "lo"]);
+        }
+        namespace.enter();
+    });
+}
+
+/// Servers that don't run yet, at the time and the addresses of their fixture.
 fn unpacked(name: &str) -> (Cluster, Manifest) {
+    enter_own_network();
     let fixture = directory().join("logs").join(name);
     let manifest = std::fs::read(fixture.join("manifest.json")).unwrap();
     let manifest: Manifest = serde_json::from_slice(&manifest).unwrap();
     let mut cluster = Cluster::empty();
     cluster.set_secure(manifest.is_secure);
     cluster.set_clock(manifest.at - now());
-    let namespace = Namespace::new("logs");
     for (server, address) in &manifest.servers {
-        namespace.ip(&["address", "add", &address.to_string(), "dev", "lo"]);
         add_server(&mut cluster, server);
         cluster.set_address(server, LoopbackAddress::of(*address));
         unpack(&fixture.join(format!("{server}.tar.gz")), &cluster.member(server).data_dir);
     }
-    namespace.enter();
     (cluster, manifest)
 }
 
@@ -109,11 +122,10 @@ fn its_context_works(cluster: &Cluster, fixture: &Path) {
 
 #[test]
 fn a_server_starts_on_every_whole_log() {
-    for fixture in paths_in(&directory().join("logs")) {
-        let name = fixture.file_name().unwrap().to_str().unwrap();
-        if name == THREE_SERVERS {
-            continue;
-        }
+    let logs = directory().join("logs");
+    let listed = WHOLE_LOGS.iter().chain([&THREE_SERVERS]).map(|name| logs.join(name));
+    assert_eq!(paths_in(&logs), Vec::from_iter(listed));
+    for name in WHOLE_LOGS {
         let (mut cluster, manifest) = unpacked(name);
         cluster.start_member("s1");
         wait_for_newest_format(&cluster, "s1");
@@ -128,7 +140,7 @@ fn a_server_starts_on_every_whole_log() {
             has_images_if_it_had_everything(&cluster, token, secret);
         }
         if manifest.is_secure {
-            its_context_works(&cluster, &fixture);
+            its_context_works(&cluster, &logs.join(name));
         }
     }
 }
@@ -145,6 +157,7 @@ fn a_role_of_format_2_keeps_granting_a_built_in_role_and_a_later_one_is_listed()
         let reply = grant(&cluster, &manifest.tokens["granter-2"]);
         if reply.status < 300 { Ok(()) } else { Err(reply.text()) }
     });
+    drop(cluster);
 
     let (mut cluster, manifest) = unpacked("0.3.0");
     cluster.start_member("s1");
