@@ -90,7 +90,7 @@ fn servers_are_upgraded_in_turn_and_a_failure_stops_at_the_first() {
     upgrade(&cluster, &url, &["--sha256", &"0".repeat(64)]).code(1).says(&["its SHA-256 is"]);
     upgrade(&cluster, &url, &["--timeout", "2s"]).code(1).says(&[
         "s3: received orch 9.0.0",
-        "if a backup timer runs one",
+        "an older orch can't inspect their snapshots",
         "upgrade stopped: s2 is not back as a voter after 2s",
         "not touched:  s1, s3",
         "to continue:",
