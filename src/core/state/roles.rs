@@ -13,7 +13,7 @@ use super::table::{Change, Table};
 use super::{ApplyContext, Command, Rejected, RejectedCode, Reply, State, cost};
 use crate::cluster_limits::ClusterLimit;
 use crate::limits::{BINDINGS_MAX, ISSUERS_MAX, ROLES_MAX};
-use crate::model::access::{ApiToken, Permission, Role};
+use crate::model::access::{ApiToken, Kind, Permission, Role, Verb};
 use crate::model::issuer::{Issuer, OidcProvider, TokenHolder};
 use crate::model::name::{IssuerName, ProjectName, RoleName};
 use crate::model::role::{CustomRole, RoleBinding, RoleRule, Subject, matches};
@@ -339,7 +339,10 @@ impl State {
 
     /// Migrates the custom roles and tokens to [`Rule::AllPermissions`]; returns the changed roles.
     pub(super) fn complete_permissions(&mut self) -> Vec<RoleName> {
-        let missing = |has: &dyn Fn(Permission) -> bool| -> BTreeSet<Permission> {
+        let missing = |lists: &dyn Fn(Permission) -> bool| -> BTreeSet<Permission> {
+            let is_privileged = lists(Permission::new(Verb::Privileged, Kind::Job));
+            let has =
+                |one: Permission| lists(one) || (is_privileged && one.is_part_of_privileged());
             if !Permission::all_of_format_4().all(has) {
                 return BTreeSet::new();
             }
