@@ -312,5 +312,6 @@ impl TryFrom<StatusReply> for PeerStatus {
 
 /// The release of a server, for its refusal: 0.2.0, which has format 2, may report the version 0.1.0.
 fn release(version: String, format: u32) -> String {
-    if version == "0.1.0" && format == 2 { "0.2.0".to_owned() } else { version }
+    const FORMAT_OF_0_2_0: u32 = 2;
+    if version == "0.1.0" && format == FORMAT_OF_0_2_0 { "0.2.0".to_owned() } else { version }
 }

@@ -162,7 +162,8 @@ pub fn unapplied_parameters(job: &JobSpec, translated: &JobSpec) -> Vec<String> 
     let Some((own, sent)) = job.tasks.first().zip(translated.tasks.first()) else {
         return Vec::new();
     };
-    let (own, sent) = (&own.options, &sent.options);
+    let own = &own.options;
+    let sent = &sent.options;
     let lacks_driver = sent.mounts.iter().any(|(target, how)| {
         how.driver.is_some() && own.mounts.get(target).is_none_or(|own| own.driver.is_none())
     });
