@@ -540,9 +540,10 @@ pub(super) fn disk_error(error: io::Error) -> Status {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
+    use crate::state::State;
 
     pub(in crate::artifacts) fn store_in(dir: &Path) -> LocalFileStore {
-        LocalFileStore::new(dir, &Env::machine(), Box::new(Arc::default))
+        LocalFileStore::new(dir, &Env::machine(), Box::new(|| Arc::new(State::newest())))
     }
 
     pub(in crate::artifacts) fn file_id(kind: &'static str) -> FileId {
@@ -615,7 +616,7 @@ pub(super) mod tests {
     fn simultaneous_uploads_stop_at_the_reserve_of_the_disk() {
         let dir = tempfile::tempdir().unwrap();
         let env = Env { file_systems: Arc::new(SmallDisk(100)), ..Env::machine() };
-        let store = LocalFileStore::new(dir.path(), &env, Box::new(Arc::default));
+        let store = LocalFileStore::new(dir.path(), &env, Box::new(|| Arc::new(State::newest())));
         for id in [file_id(ARTIFACTS), blob_id("shop", b"a").file()] {
             let error = store.create(&id, 101).err().unwrap();
             assert_eq!(error.code(), Code::ResourceExhausted);

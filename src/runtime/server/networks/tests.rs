@@ -36,7 +36,6 @@ fn name(node: u8) -> NodeName {
 }
 
 /// Nodes 1 to 4; the last has a proxy.
-#[derive(Default)]
 struct Cluster {
     state: State,
     hub: NetworkHub,
@@ -48,7 +47,13 @@ struct Cluster {
 
 impl Cluster {
     fn new() -> Self {
-        let mut cluster = Self::default();
+        let mut cluster = Self {
+            state: State::newest(),
+            hub: NetworkHub::default(),
+            streams: BTreeMap::new(),
+            nodes: BTreeMap::new(),
+            sent: Vec::new(),
+        };
         for node in 1..=4 {
             cluster.register(node);
             cluster.connect(node);

@@ -57,7 +57,7 @@ fn source_id(name: &str) -> SourceId {
     SourceId::parse_relative(&Default::default(), name).unwrap()
 }
 
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(super) struct Cluster {
     pub(super) state: State,
     now: Timestamp,
@@ -71,7 +71,13 @@ pub(super) struct Cluster {
 
 impl Cluster {
     pub(super) fn new() -> Self {
-        let mut cluster = Self { now: Timestamp(1_000_000), ..Self::default() };
+        let mut cluster = Self {
+            state: State::newest(),
+            now: Timestamp(1_000_000),
+            repository: Vec::new(),
+            crashing: BTreeSet::new(),
+            placed: BTreeSet::new(),
+        };
         cluster.apply(Command::RegisterNode { spec: Node::example("n1").spec }).unwrap();
         let staging = SourceSpec { prune: true, ..SourceSpec::default() };
         let after = Some(source_id(STAGING));

@@ -119,10 +119,15 @@ pub(super) fn merge(at: &str, only: &str, existing: ZkExisting) -> ZkImportStep 
     ZkImportStep::Merge { generation: None, at: at.into(), only: only.into(), existing }
 }
 
-#[derive(Default)]
 pub(super) struct Imports {
     pub(super) state: State,
     index: u64,
+}
+
+impl Default for Imports {
+    fn default() -> Self {
+        Self { state: State::newest(), index: 0 }
+    }
 }
 
 impl Imports {

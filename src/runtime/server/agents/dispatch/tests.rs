@@ -32,7 +32,6 @@ fn job_spec(command: &str) -> Arc<JobSpec> {
 }
 
 /// The cluster's state with a log that goes on.
-#[derive(Default)]
 struct Cluster {
     state: State,
     index: u64,
@@ -43,7 +42,12 @@ struct Cluster {
 
 impl Cluster {
     fn new() -> Self {
-        let mut cluster = Self::default();
+        let mut cluster = Self {
+            state: State::newest(),
+            index: 0,
+            cursor: 0,
+            encoder: AssignmentEncoder::default(),
+        };
         cluster.apply(Command::RegisterNode { spec: Node::example("n1").spec });
         cluster.apply(Command::SubmitJob { spec: job_spec("1"), if_version: None });
         cluster
