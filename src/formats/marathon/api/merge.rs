@@ -18,7 +18,7 @@ use crate::model::resources::ResourceRequest;
 const SETS: [&str; 8] =
     ["fetch", "volumes", "require", "spread", "same", "cap_add", "cap_drop", "devices"];
 /// Objects that are present as a whole or not at all, like those in `expose`.
-const RECORDS: [&str; 3] = ["runtime", "healthcheck", "readiness"];
+const RECORDS: [&str; 4] = ["runtime", "healthcheck", "readiness", "logging"];
 
 /// Whether a job is the app or pod with this id, and not a job that only appears as one.
 pub fn is_app(spec: &JobSpec, id: &str) -> bool {
