@@ -23,7 +23,6 @@ pub struct SentRelease {
     pub removes: Vec<JobId>,
 }
 
-#[derive(Default)]
 pub struct ApplicationHistory {
     /// The newest state that any server has.
     pub state: State,
@@ -33,6 +32,17 @@ pub struct ApplicationHistory {
     migrated: BTreeSet<u64>,
     /// The job and the command of each version that was reported as failed.
     failed: BTreeSet<(JobId, Vec<String>)>,
+}
+
+impl Default for ApplicationHistory {
+    fn default() -> Self {
+        Self {
+            state: State::before_log(),
+            sent: Vec::new(),
+            migrated: BTreeSet::new(),
+            failed: BTreeSet::new(),
+        }
+    }
 }
 
 pub fn revision_of(spec: &JobSpec) -> u64 {

@@ -188,17 +188,21 @@ mod tests {
 
     #[test]
     fn it_says_what_can_not_move_and_why() {
-        let left = |message: &str, moves: bool| DrainLeft {
+        let left = |replica: &str, message: &str, moves: bool| DrainLeft {
             allocation: "a1".into(),
-            replica: None,
+            replica: Some(replica.into()),
             message: message.into(),
             moves,
             alone: false,
         };
         let all = [
-            left("db.0 stays: its data (volume pg) is on n1", false),
-            left("batch job report.0 keeps running until it ends or the deadline passes", false),
-            left("web.0 waits for its turn: one moves at a time", true),
+            left("db.0", "db.0 stays: its data (volume pg) is on n1", false),
+            left(
+                "report.0",
+                "batch job report.0 keeps running until it ends or the deadline passes",
+                false,
+            ),
+            left("web.0", "web.0 waits for its turn: one moves at a time", true),
         ];
         assert_eq!(name(&all[0]), "db.0");
         assert_eq!(name(&all[1]), "report.0");

@@ -192,7 +192,7 @@ mod tests {
         }
         let agent_id = node.agent_id;
         let reason = Default::default();
-        apply(Command::SetNodeState { node: node.name, agent_id, state: NodeState::Lost, reason });
+        apply(Command::SetNodeState { node: node.name, agent_id, state: NodeState::Left, reason });
 
         let mut queue = UpdateQueue::new(&state, &job);
         queue.mark_changed(state.frameworks().open_allocs(&job));

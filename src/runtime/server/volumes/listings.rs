@@ -393,10 +393,20 @@ mod tests {
     #[tokio::test]
     async fn a_node_is_asked_once_for_each_reconnection_and_not_for_its_first_connection() {
         let mut state = State::newest();
-        let mut spec = Node::example("n1").spec;
-        spec.version = "0.4.0".into();
+        let spec = Node::example("n1").spec;
         let name = spec.name.clone();
+        // Without a volume, no node is asked.
+        let volume = EngineVolume { name: "data".into(), ..EngineVolume::default() };
+        let listing = VolumeListing {
+            node: name.clone(),
+            agent_id: spec.agent_id,
+            since: 1,
+            has_containers: true,
+            has_processes: false,
+            volumes: vec![found_volume(volume, ProjectName::default())],
+        };
         crate::tests::apply(&mut state, Command::RegisterNode { spec });
+        crate::tests::apply(&mut state, VolumeChange::Listed(listing).into());
         let mut schedule = ListingSchedule::default();
         schedule.follow(&state, &AgentPeers::new());
         for (reconnection, due) in [(None, 0), (Some(7), 1), (Some(7), 0), (Some(9), 1)] {

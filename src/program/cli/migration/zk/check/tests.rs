@@ -242,9 +242,11 @@ fn every_server_counts_on_both_sides() {
 fn servers_without_settings_get_the_flags_and_no_verdict() {
     let mut bare = Scenario::new("skipACL=true");
     for server in &mut bare.servers {
-        (server.settings, server.has_endpoint) = (None, false);
+        (server.settings, server.reachable) = (None, false);
     }
     assert!(bare.with(SettingVerdict::Ok).is_empty() && bare.with(SettingVerdict::Loss).is_empty());
+    assert_eq!(bare.report().optional_flags, ["--zk-skip-acl"]);
+    bare.servers.iter_mut().for_each(|server| server.has_endpoint = false);
     assert_eq!(bare.report().flags, ["--zk-skip-acl"]);
 }
 
