@@ -84,12 +84,13 @@ fn a_token_of_one_project_needs_no_flag() {
     let refused = anna("port-forward web :80").code(4);
     assert_eq!(refused.says(&["NAME --project shop --allow exec:job --role developer"]).stdout, "");
 
-    let compose = cluster.job_file("services: { db: { image: 'x:1', x-orch: { exposed: 1 } } }");
+    let compose =
+        cluster.job_file("services: { db: { image: 'x:1', labels: { a: $UNSET_IN_TESTS } } }");
     // Its directory names another application, whose db must not replace that of shop.
     anna(&format!("run -d {compose}")).code(4).says(&["own project: --project shop"]);
     anna(&format!("run -d {compose} -p shop"))
         .ok()
-        .says(&["warning: services.db.x-orch.exposed has no"]);
+        .says(&["warning: ", "variable UNSET_IN_TESTS is not set"]);
     for verb in ["status", "logs", "stop", "restart"] {
         admin(&format!("{verb} db")).code(3).says(&["in project default; did you mean shop/db?"]);
     }

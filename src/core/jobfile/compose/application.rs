@@ -232,8 +232,8 @@ pub(super) fn application(
         None => Default::default(),
     };
     let networks = tree.get("networks").map(Node::entries).unwrap_or_default();
-    let flags = extension::top_flags(&fields, &mut notes, report);
-    extension::note_misplaced(tree, &mut Vec::new(), &mut notes);
+    let flags = extension::top_flags(&fields, report);
+    extension::refuse_misplaced(tree, &mut Vec::new(), report);
     env_files.insert(".env".to_owned());
     env_files.extend(choice.variables_file.clone());
     let mut model = ComposeModel {

@@ -1,7 +1,6 @@
 //! `x-orch`. Of a service: keys of a job file, which are merged into the job that it has become. At
 //! the top of a file: flags of `orch run`. Of a mount: `writers`.
 
-use super::keys::ServiceNotes;
 use super::merge::merged;
 use super::service::{ComposeService, MapBuilder};
 use crate::keys;
@@ -45,17 +44,15 @@ pub(super) struct TopFlags {
     pub(super) send_files: bool,
 }
 
-/// Other keys are no error: an extension may hold YAML anchors.
-pub(super) fn top_flags(
-    top: &Fields<'_>,
-    notes: &mut ServiceNotes,
-    report: &mut Diagnostics,
-) -> TopFlags {
+pub(super) fn top_flags(top: &Fields<'_>, report: &mut Diagnostics) -> TopFlags {
     let Some(extension) = top.get("x-orch") else { return TopFlags::default() };
-    let entries = extension.node.entries();
-    let is_known = |one: &Entry| ["spread", "atomic", "files"].contains(&one.key.as_str());
-    if entries.is_empty() || !entries.iter().all(is_known) {
-        notes.add("", "of x-orch, only the keys spread, atomic and files have an effect");
+    let fields = extension.fields(report, "a map, for example { spread: true }");
+    for (key, at, item) in fields.iter().flat_map(Fields::each) {
+        if !["spread", "atomic", "files"].contains(&key) {
+            let problem = "is not a key for the whole file; use spread, atomic or files, and keep \
+                           YAML anchors under another key, such as x-shared";
+            report.add(at, &item.path, problem);
+        }
     }
     let files = extension.node.get("files");
     let send_files = files.and_then(Node::as_str) == Some("send");
@@ -73,20 +70,12 @@ pub(super) fn get<'s>(service: &ComposeService<'s>, key: &str) -> Option<&'s Nod
     service.fields.get("x-orch")?.node.get(key)
 }
 
-/// What is not understood is no error: an extension may hold anything.
 pub(super) fn write(service: &ComposeService<'_>, job: &mut MapBuilder, report: &mut Diagnostics) {
     let Some(extension) = service.fields.get("x-orch") else { return };
-    let warn = |report: &Diagnostics, path: &str, remedy: &str| {
-        if let Some(loader) = &report.loader {
-            loader.warn(format!("{path} has no effect; {remedy}"));
-        }
-    };
-    if !matches!(extension.node.value, Value::Map(_)) {
-        return warn(report, &extension.path, "use a map, for example { priority: 80 }");
-    }
-    for (key, _, item) in extension.fields(report, "a map").iter().flat_map(Fields::each) {
+    let fields = extension.fields(report, "a map, for example { priority: 80 }");
+    for (key, at, item) in fields.iter().flat_map(Fields::each) {
         if !KEYS.contains(&key) {
-            warn(report, &item.path, &remedy(key));
+            report.add(at, &item.path, format!("is not a key of x-orch; {}", remedy(key)));
             continue;
         }
         let mut value = item.node.clone();
@@ -107,7 +96,8 @@ pub(super) fn write_mount(
     is_plain: bool,
     report: &mut Diagnostics,
 ) {
-    let Some(node) = mount.get("x-orch").cloned() else { return };
+    let node = mount.get("x-orch").filter(|node| !matches!(node.value, Value::Null));
+    let Some(node) = node.cloned() else { return };
     let extension = Item { node: &node, path: format!("{}.x-orch", item.path) };
     let fields = extension.fields(report, "a map, for example { writers: many }");
     for (key, _, item) in fields.iter().flat_map(Fields::each) {
@@ -130,32 +120,30 @@ pub(super) fn write_mount(
     }
 }
 
-/// Notes each `x-orch` at or below `path` that nothing reads.
-pub(super) fn note_misplaced<'n>(
+/// Refuses each `x-orch` at or below `path` that nothing reads.
+pub(super) fn refuse_misplaced<'n>(
     node: &'n Node,
     path: &mut Vec<&'n str>,
-    notes: &mut ServiceNotes,
+    report: &mut Diagnostics,
 ) {
     if let Value::List(items) = &node.value {
-        return items.iter().for_each(|item| note_misplaced(item, path, notes));
+        return items.iter().for_each(|item| refuse_misplaced(item, path, report));
     }
-    for Entry { key, value, .. } in node.entries() {
-        if key == "x-orch" {
-            let is_read = match path.as_slice() {
-                [] | ["services", _] | ["services", _, "volumes"] => true,
-                ["volumes", _] => matches!(value.value, Value::Map(_)),
-                // It is the name of a variable or a label.
-                [.., "environment" | "labels"] => true,
-                _ => false,
-            };
+    for Entry { key, value, at, .. } in node.entries() {
+        // With a text as its value, it is the name of a variable, a label or an option.
+        if key == "x-orch" && matches!(value.value, Value::Map(_)) {
+            let is_read = matches!(
+                path.as_slice(),
+                [] | ["services" | "volumes", _] | ["services", _, "volumes"]
+            );
             if !is_read {
-                let remedy =
-                    "use a map at the top of the file, or in a service, a mount or a volume";
-                notes.add("", format!("{}.x-orch has no effect; {remedy}", path.join(".")));
+                let problem = "has no effect here; move it to the top of the file, or into a \
+                               service, a mount or a volume";
+                report.add(*at, &format!("{}.x-orch", path.join(".")), problem);
             }
         } else if !key.starts_with("x-") {
             path.push(key);
-            note_misplaced(value, path, notes);
+            refuse_misplaced(value, path, report);
             path.pop();
         }
     }

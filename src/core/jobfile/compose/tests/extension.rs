@@ -63,11 +63,24 @@ fn a_template_takes_a_secret_also_with_the_escape_that_compose_needs() {
 }
 
 #[test]
-fn only_a_wrong_value_of_a_known_key_is_an_error() {
-    for other in ["x-orch: 5", "x-orch: { job: c, image: y, exposed: 1 }"] {
-        assert_eq!(service(other), service(""));
+fn a_wrong_extension_of_a_service_is_refused() {
+    for (keys, remedy) in [
+        ("5", "use a map"),
+        ("{ exposed: 1 }", "x-orch.exposed: is not a key of x-orch; did you mean \"expose\"?"),
+        ("{ image: y }", "use Compose's own key"),
+        ("{ priority: high }", "priority"),
+    ] {
+        let found = problems(&with_keys(&format!("x-orch: {keys}")));
+        assert!(found[0].contains(remedy), "{found:?}");
     }
-    assert!(problems(&with_keys("x-orch: { priority: high }"))[0].contains("priority"));
+}
+
+#[test]
+fn a_wrong_extension_of_the_file_is_refused() {
+    for (keys, remedy) in [("5", "use a map"), ("{ atomc: true }", "use spread, atomic or files")] {
+        let found = problems(&format!("x-orch: {keys}\n{}", with_keys("init: true")));
+        assert!(found[0].contains(remedy), "{found:?}");
+    }
 }
 
 #[test]
@@ -108,10 +121,12 @@ fn a_wrong_extension_of_a_volume_is_refused() {
 }
 
 #[test]
-fn the_extension_is_noted_where_nothing_reads_it() {
-    let top = "networks: { n: { x-orch: {} } }\nvolumes: { v: { x-orch: 5 } }\nx-a: { x-orch: {} }";
-    let found = good(&(with_keys("deploy: { x-orch: { priority: 80 } }") + top));
-    let places = found.notes.iter().filter_map(|one| one.split_once(".x-orch has no effect"));
-    let places = Vec::from_iter(places.map(|(place, _)| place));
-    assert_eq!(places, ["networks.n", "services.a.deploy", "volumes.v"]);
+fn the_extension_is_refused_where_nothing_reads_it() {
+    let top = "networks: { n: { x-orch: {} } }\nx-a: { x-orch: {} }";
+    let keys = "deploy: { x-orch: { priority: 80 } }, labels: { x-orch: a }";
+    let found = problems(&(with_keys(keys) + top));
+    assert_eq!(found.len(), 2, "{found:?}");
+    for (problem, place) in found.iter().zip(["services.a.deploy", "networks.n"]) {
+        assert!(problem.contains(&format!("{place}.x-orch: has no effect here")), "{found:?}");
+    }
 }

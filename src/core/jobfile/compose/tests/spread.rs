@@ -9,7 +9,6 @@ fn the_extension_asks_for_an_atomic_release() {
     let text = with_keys("init: true");
     let found = good(&format!("x-orch: {{ atomic: true, spread: true }}\n{text}"));
     assert!(found.atomic && !good(&text).atomic);
-    assert!(found.notes.iter().all(|note| !note.contains("of x-orch")), "{:?}", found.notes);
     assert!(problems(&format!("x-orch: {{ atomic: maybe }}\n{text}"))[0].contains("x-orch.atomic"));
 }
 
