@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use reqwest::Method;
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
 
 use super::volumes::{VolumeExceptionFlags, warn_of_changes};
 use super::{BackupRef, finish};
@@ -14,7 +16,7 @@ use crate::context::Context;
 use crate::failure::{Exit, Failure};
 use crate::output::note;
 use crate::verbs::{check_new, is_found};
-use crate::view::backup::{BackupSettings, BackupWritten, PutBackup};
+use crate::view::backup::{BackupRow, BackupSettings, BackupWritten, PutBackup};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -123,10 +125,18 @@ pub(super) async fn try_session_token<T, F: Future<Output = Result<T, Failure>>>
     })
 }
 
+/// The settings in a server's reply that this release does not know. They are sent back as they are.
+fn newer_settings(reply: &Value, row: &BackupRow) -> Map<String, Value> {
+    let known = json!(row.settings);
+    let mut settings = reply["settings"].as_object().cloned().unwrap_or_default();
+    settings.retain(|key, _| known.get(key).is_none());
+    settings
+}
+
 pub(super) async fn run(args: PutBackupArgs, context: &Context) -> Result<(), Failure> {
     let exists = is_found(args.backup.call(Method::GET, &[]), context);
     check_new(format!("backup {}", args.backup.name), exists, context).await?;
-    let known = match args.backup.fetch(context).await {
+    let reply: Option<Value> = match context.client.json(args.backup.call(Method::GET, &[])).await {
         Err(failure) if failure.exit != Exit::NOT_FOUND => return Err(failure),
         Err(_) if args.to.is_none() => {
             return Err(Failure::usage(format!(
@@ -134,8 +144,11 @@ pub(super) async fn run(args: PutBackupArgs, context: &Context) -> Result<(), Fa
                 args.backup.name
             )));
         }
-        known => known.ok(),
+        reply => reply.ok(),
     };
+    let known = reply.as_ref().map(BackupRow::deserialize).transpose();
+    let known = known.map_err(|error| Failure::failed(format!("unexpected response: {error}")))?;
+    let newer = reply.as_ref().zip(known.as_ref()).map(|(reply, row)| newer_settings(reply, row));
     let mut old = known.as_ref().map(|row| row.settings.clone()).unwrap_or_default();
     let project = args.backup.project.project().cloned().unwrap_or_default();
     for text in &args.before {
@@ -185,7 +198,12 @@ pub(super) async fn run(args: PutBackupArgs, context: &Context) -> Result<(), Fa
         PutBackup { settings, password, access_key_id, secret_access_key, session_token: None };
     let attempt = |session_token: Option<String>| {
         let has_token = session_token.is_some();
-        let body = PutBackup { session_token, ..request.clone() };
+        let mut body = json!(PutBackup { session_token, ..request.clone() });
+        if let (Some(settings), Some(newer)) = (body["settings"].as_object_mut(), &newer) {
+            for (key, value) in newer {
+                settings.entry(key).or_insert_with(|| value.clone());
+            }
+        }
         let call = args.backup.call(Method::PUT, &[]).only_new(context.only_new).json(&body);
         async move {
             let call = call?.without_key().without_timeout();
@@ -209,4 +227,41 @@ pub(super) async fn run(args: PutBackupArgs, context: &Context) -> Result<(), Fa
         warn_of_changes(known.as_ref(), &args.backup.fetch(context).await?);
     }
     finish(&args.backup, written, args.detach, context).await
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use axum::routing::get;
+    use axum::{Json, Router};
+    use clap::{Command, FromArgMatches as _};
+    use parking_lot::Mutex;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_setting_of_a_newer_server_is_sent_back() {
+        let settings = json!({"to": "n1:/b", "keep": "9d", "exclude_volumes": ["v"], "later": [1]});
+        let row = json!({
+            "name": "b", "project": "default", "settings": settings, "saves": "", "schedule": "",
+            "status": "pending", "message": "", "runs": [], "volumes": [], "warnings": [],
+        });
+        let sent = Arc::new(Mutex::new(Value::Null));
+        let seen = Arc::clone(&sent);
+        let route = get(async move || Json(row)).put(async move |Json(body): Json<Value>| {
+            *seen.lock() = body["settings"].clone();
+            Json(BackupWritten::default())
+        });
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let context = Context::for_server(&format!("http://{}", listener.local_addr().unwrap()));
+        tokio::spawn(axum::serve(listener, Router::new().fallback(route)).into_future());
+
+        let flags = ["put", "b", "--include-volume", "v"];
+        let matches = PutBackupArgs::augment_args(Command::new("put")).get_matches_from(flags);
+        run(PutBackupArgs::from_arg_matches(&matches).unwrap(), &context).await.unwrap();
+        let sent = sent.lock();
+        assert_eq!((&sent["later"], &sent["keep"]), (&json!([1]), &json!("9d")));
+        assert_eq!(sent["exclude_volumes"], Value::Null);
+    }
 }
