@@ -29,7 +29,8 @@ pub(crate) fn refusal(name: &str, version: &str) -> String {
 
 /// The text for an agent, which is also the fault of its node.
 fn agent_refusal(spec: &NodeSpec) -> String {
-    format!("{}; its tasks keep running", refusal(spec.name.as_str(), &spec.version))
+    let refusal = refusal(spec.name.as_str(), &spec.version);
+    format!("{refusal}; its tasks keep running, except those with disconnect.stop_after")
 }
 
 /// Whether a node's fault is the refusal of its agent.
