@@ -547,5 +547,3 @@ pub struct AllocReport {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kind: Option<ReportKind>,
 }
-
-impl AllocReport {}

@@ -132,9 +132,8 @@ impl ExposeSpec {
         self.all_hosts().collect()
     }
 
-    /// Whether proxies of release 0.2.0, which still get routes, must not serve it:
-    /// they don't know its mode, or would admit
-    /// every client.
+    /// Whether proxies of release 0.2.0, which still get routes, must not serve it: they don't
+    /// know its mode, or would admit every client.
     pub fn needs_new_proxy(&self) -> bool {
         matches!(self.mode, Mode::Tls | Mode::Udp) || self.rules.restricts_access()
     }

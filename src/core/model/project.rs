@@ -152,8 +152,6 @@ pub struct SettingsPatch {
     pub own_ids: Option<bool>,
 }
 
-impl SettingsPatch {}
-
 fn merge<K: Ord + Clone, V: Clone>(map: &mut BTreeMap<K, V>, edit: &BTreeMap<K, Option<V>>) {
     for (key, value) in edit {
         match value {

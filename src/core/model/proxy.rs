@@ -133,8 +133,6 @@ pub struct ProxyStatus {
     pub lookups: BTreeMap<String, bool>,
 }
 
-impl ProxyStatus {}
-
 /// The record of a proxy in the state, so that its lack of reports outlasts a change of leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProxyRecord {

@@ -1,8 +1,8 @@
 //! Why something happened, as a value. `view::reason` renders its sentence.
 //!
 //! Sentences in the state are replicated data that can never be reworded, so from format 3 on it
-//! stores these values; `stored_text` has the texts of older formats. The tags, the order of the fields
-//! and the codes never change.
+//! stores these values; `stored_text` has the texts of older formats. The tags, the order of the
+//! fields and the codes never change.
 
 mod fields;
 pub mod search;

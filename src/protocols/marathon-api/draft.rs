@@ -764,7 +764,7 @@ impl<'d, 'c> WriteBuilder<'d, 'c> {
                 return true;
             };
             // A host name stays with its project.
-            if  other.project != job.project {
+            if other.project != job.project {
                 unmet.push(format!(
                     "{NOT_EXPOSED} {port}, since job {other} had {place}; change this app again when \
                      that is free"

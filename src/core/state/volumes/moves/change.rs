@@ -79,8 +79,6 @@ pub enum MoveStep {
     MarkedSwitch(MoveProgress, Vec<(VolumeId, u64)>),
 }
 
-impl MoveChange {}
-
 impl MoveStep {
     /// As a step of a move in its current epoch.
     pub fn of(self, one: &VolumeMove) -> MoveChange {
