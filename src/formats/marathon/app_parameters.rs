@@ -102,6 +102,7 @@ pub(super) fn read(
 fn is_unsafe_without(name: &str, value: &str) -> bool {
     is_among("mount volumes-from network cgroup-parent", name)
         || (is_among("userns cgroupns", name) && value != "host")
+        || (name == "volume" && value.split(':').count() > 3)
 }
 
 /// The path of a parameter, with its key and value.

@@ -77,9 +77,12 @@ pub struct Finding {
 /// Turns the unsafe findings that the `stored` definition has too into warnings: its job runs that
 /// way already, and has to stay editable.
 pub fn accept_stored(findings: &mut [Finding], stored: &[Finding]) {
+    let mut stored = Vec::from_iter(stored);
     for finding in findings.iter_mut().filter(|one| one.cause == Some(FindingCause::Unsafe)) {
         // The field is not compared, since it has the position in a list.
-        if stored.iter().any(|known| known.said == finding.said && known.why == finding.why) {
+        let is_same = |known: &&Finding| known.said == finding.said && known.why == finding.why;
+        if let Some(index) = stored.iter().position(is_same) {
+            stored.swap_remove(index);
             finding.cause = Some(FindingCause::AcceptedByApi);
         }
     }

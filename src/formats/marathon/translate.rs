@@ -326,7 +326,7 @@ fn remove_invalid(
         if remove(file, field) {
             removed = true;
             let remedy = "set it by hand in the job file";
-            let own = field.split('.').nth(if field.starts_with("tasks.") { 2 } else { 0 });
+            let own = field.split(['.', '[']).nth(if field.starts_with("tasks.") { 2 } else { 0 });
             if own.is_some_and(|key| is_among(UNCHECKED_KEYS, key)) {
                 notes.essential_in_import(field, "", &problem.message, remedy);
             } else if own.is_some_and(|key| is_among(UNSAFE_KEYS, key)) {

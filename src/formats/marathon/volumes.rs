@@ -52,8 +52,17 @@ pub(super) fn of_app(
         let path = fields.at("");
         let path = path.trim_end_matches('.').to_owned();
         let inside = fields.text("containerPath", notes).unwrap_or_default();
+        let sources = ["hostPath", "persistent", "external", "csi", "image", "secret"];
+        if !sources.into_iter().any(|key| fields.has(key)) {
+            let remedy = "set hostPath, persistent or secret";
+            notes.unsafe_without(&path, &inside, "the volume has no source", remedy);
+        }
         let host = fields.text("hostPath", notes).filter(|host| !host.is_empty());
-        let read_only = fields.text("mode", notes).is_some_and(|mode| mode == "RO");
+        let mode = fields.text("mode", notes);
+        if let Some(mode) = mode.as_deref().filter(|mode| !matches!(*mode, "RO" | "RW")) {
+            notes.unsafe_without(&fields.at("mode"), mode, "is not a mode", "use RO or RW");
+        }
+        let read_only = mode.is_some_and(|mode| mode == "RO");
         let persistent = fields.object("persistent", notes);
         for (key, why, remedy) in [
             ("external", "orch has no external volumes", REMOTE_VOLUME_REMEDY),

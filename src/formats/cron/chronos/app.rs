@@ -167,10 +167,18 @@ pub(super) fn container_fields(job: &ChronosDefinition) -> Option<Map<String, Va
     let mut fields = job.0.get("container")?.as_object()?.clone();
     fields.retain(|_, value| !is_unset(value));
     make_uppercase(fields.get_mut("type"));
-    for volume in fields.get_mut("volumes").and_then(Value::as_array_mut).into_iter().flatten() {
-        make_uppercase(volume.get_mut("mode"));
+    if let Some(Value::Array(volumes)) = fields.get_mut("volumes") {
+        volumes.retain(|volume| !is_scratch(volume));
+        volumes.iter_mut().for_each(|volume| make_uppercase(volume.get_mut("mode")));
     }
     Some(fields)
+}
+
+/// Chronos allows a volume without a source. It ends with the task, as the container's own files do.
+fn is_scratch(volume: &Value) -> bool {
+    volume.as_object().is_some_and(|fields| {
+        fields.iter().all(|(key, value)| key == "containerPath" || key == "mode" || is_unset(value))
+    })
 }
 
 fn make_uppercase(value: Option<&mut Value>) {

@@ -140,6 +140,8 @@ const FIELDS: &[(&str, FieldOutcome)] = &[
     ("container: { parameters: [{ key: env-file, value: /e }] }", Warned("container.parameters[0]")),
     ("container: { volumes: [{ hostPath: /a, containerPath: /b, mode: ro }] }",
      Translated("volumes", r#""/a","target":"/b","read_only":true"#)),
+    ("container: { volumes: [{ containerPath: /b, mode: RW }] }", NoEffect),
+    ("container: { volumes: [{ hostpath: /a, containerPath: /b }] }", Refused("container.volumes[0]")),
     ("container: { volumes: [{ containerPath: /b, external: { name: a, provider: b } }] }",
      Refused("container.volumes[0].external")),
     ("constraints: [[rack, EQUALS, 1]]", Translated("placement", "attr.rack == 1")),

@@ -219,8 +219,18 @@ fn an_app_without_its_data_or_isolation_is_refused_unless_it_is_stored_so() {
     };
     let external = json!([{ "containerPath": "/d", "external": { "name": "a", "provider": "b" } }]);
     let relative = json!([{ "containerPath": "/d", "hostPath": "conf" }]);
+    let mount = |key: &str, host: &str, mode: &str| {
+        with("volumes", json!([{ "containerPath": "/d", key: host, "mode": mode }]))
+    };
     let plain = sent(with_parameter("init", "true"), None);
     for (app, place) in [
+        (mount("hostPath", "/srv/./a", "RW"), "/volumes(0)"),
+        (mount("hostpath", "/srv/a", "RW"), "/container/volumes(0)"),
+        (mount("hostPath", "/srv/a", "ro"), "/container/volumes(0)/mode"),
+        (with_parameter("volume", "./data:/data"), "/volumes(0)"),
+        (with_parameter("v", "keep:x"), "/volumes(0)"),
+        (with_parameter("volume", "a:/b:rw:z"), "/container/docker/parameters(0)"),
+        (with_parameter("cap-drop", "NET_RAWW"), "/cap_drop(0)"),
         (with_parameter("mount", "source=a,target=/d"), "/container/docker/parameters(0)"),
         (with_parameter("volumes-from", "db"), "/container/docker/parameters(0)"),
         (with_parameter("net", "backend"), "/container/docker/parameters(0)"),
@@ -230,7 +240,7 @@ fn an_app_without_its_data_or_isolation_is_refused_unless_it_is_stored_so() {
     ] {
         let stored = sent(app.clone(), None);
         let refused = in_context(None, |around| stored.accept(around)).unwrap_err();
-        assert_eq!(refused.errors[0].0, place);
+        assert!(refused.errors[0].0.starts_with(place), "{place}: {refused:?}");
         assert!(
             in_context(None, |around| stored.accept_change(&plain, around)).is_err(),
             "{place}"
@@ -242,6 +252,16 @@ fn an_app_without_its_data_or_isolation_is_refused_unless_it_is_stored_so() {
         let job = in_context(None, |around| changed.accept_change(&stored, around)).unwrap();
         assert!(job.unmet.iter().any(|one| one.contains("(essential)")), "{place}");
     }
+}
+
+#[test]
+fn a_stored_mistake_does_not_excuse_a_second_one() {
+    let mut app = with_parameter("volume", "a:x");
+    let stored = sent(app.clone(), None);
+    let parameters = app["container"]["docker"]["parameters"].as_array_mut().unwrap();
+    parameters.push(json!({ "key": "volume", "value": "b:x" }));
+    let changed = sent(app, None);
+    assert!(in_context(None, |around| changed.accept_change(&stored, around)).is_err());
 }
 
 #[test]
