@@ -130,17 +130,19 @@ pub(super) fn refuse_misplaced<'n>(
         return items.iter().for_each(|item| refuse_misplaced(item, path, report));
     }
     for Entry { key, value, at, .. } in node.entries() {
-        // With a text as its value, it is the name of a variable, a label or an option.
-        if key == "x-orch" && matches!(value.value, Value::Map(_)) {
-            let is_read = matches!(
-                path.as_slice(),
-                [] | ["services" | "volumes", _] | ["services", _, "volumes"]
-            );
-            if !is_read {
-                let problem = "has no effect here; move it to the top of the file, or into a \
-                               service, a mount or a volume";
-                report.add(*at, &format!("{}.x-orch", path.join(".")), problem);
-            }
+        let is_read = matches!(
+            path.as_slice(),
+            [] | ["services" | "volumes", _] | ["services", _, "volumes"]
+        );
+        let first = key.split('.').next().unwrap_or_default();
+        let place = || [path.as_slice(), &[key.as_str()]].concat().join(".");
+        if is_read && key != "x-orch" && first.eq_ignore_ascii_case("x-orch") {
+            report.add(*at, &place(), "has no effect; write x-orch: { KEY: VALUE }");
+        } else if !is_read && key == "x-orch" && matches!(value.value, Value::Map(_)) {
+            // With a text as its value, it is the name of a variable, a label or an option.
+            let problem = "has no effect here; move it to the top of the file, or into a service, \
+                           a mount or a volume";
+            report.add(*at, &place(), problem);
         } else if !key.starts_with("x-") {
             path.push(key);
             refuse_misplaced(value, path, report);

@@ -130,3 +130,12 @@ fn the_extension_is_refused_where_nothing_reads_it() {
         assert!(problem.contains(&format!("{place}.x-orch: has no effect here")), "{found:?}");
     }
 }
+
+#[test]
+fn another_spelling_of_the_extension_is_refused() {
+    for key in ["x-orch.writers: exclusive", "x-Orch: { writers: exclusive }"] {
+        let volumes = format!("volumes: {{ v: {{ {key} }} }}");
+        let found = problems(&(with_keys("volumes: ['v:/d'], labels: { x-orch.a: b }") + &volumes));
+        assert!(matches!(&found[..], [one] if one.contains("write x-orch: {")), "{found:?}");
+    }
+}
