@@ -26,7 +26,7 @@ use crate::support::{Cluster, LONG, LoopbackAddress, Namespace, SHORT, orch_with
 
 const THREE_SERVERS: &str = "three-servers-0.4.0";
 /// All other directories.
-const WHOLE_LOGS: &[&str] = &["0.2.0", "0.2.0-to-0.5.0", "0.3.0", "0.4.0", "0.5.0"];
+const WHOLE_LOGS: &[&str] = &["0.1.0", "0.2.0", "0.2.0-to-0.5.0", "0.3.0", "0.4.0", "0.5.0"];
 
 /// What is in such a directory.
 #[derive(Debug, Deserialize)]
