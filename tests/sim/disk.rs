@@ -102,6 +102,7 @@ impl Disk {
             server_id: clock::random().max(1),
             cluster_id: 0,
             joining: false,
+            stop: None,
         });
         let loaded = LoadedLog {
             vote: disk.vote,

@@ -114,7 +114,7 @@ pub(super) fn read_item(
         labels: labels.unwrap_or_default(),
         placement: placement.unwrap_or_default(),
         restart: restart.or(kind.map(JobKind::restart_default)).unwrap_or_default(),
-        reschedule: reschedule.unwrap_or_default(),
+        reschedule: reschedule.or(kind.map(JobKind::reschedule_default)).unwrap_or_default(),
         update,
         disconnect: disconnect.unwrap_or_default(),
         shutdown_delay: shutdown_delay.unwrap_or(JobSpec::shutdown_delay_default()),

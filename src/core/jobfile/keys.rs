@@ -434,7 +434,7 @@ pub(super) const VOLUME: &[Key] = &[
     ),
     key("target", "an absolute path inside the task"),
     key("read_only", "true mounts it read-only"),
-    key("disposable", "true: a named volume whose data may be left behind, such as a cache"),
+    key("disposable", "true: a named volume or host path whose data may be lost, such as a cache"),
     key("per_replica", "true: each replica has its own copy of a named volume"),
     key(
         "writers",

@@ -130,7 +130,7 @@ pub(super) fn reschedule(
     kind: Option<JobKind>,
     report: &mut Diagnostics,
 ) -> ReschedulePolicy {
-    let mut policy = ReschedulePolicy::default();
+    let mut policy = kind.map(JobKind::reschedule_default).unwrap_or_default();
     if matches!(kind, Some(JobKind::Batch { .. })) {
         let message = "does not apply to batch jobs; use retries: N next to job instead";
         item.invalid(report, message);

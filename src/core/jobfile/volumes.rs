@@ -233,13 +233,18 @@ fn mount_options(
     options.many_writers = writers.as_deref() == Some("many");
     options.exclusive_writer = writers.as_deref() == Some("exclusive");
     options.auto_move = choice("move", &["manual", "auto"]).as_deref() == Some("auto");
-    for item in ["disposable", "per_replica", "writers", "move"]
-        .into_iter()
-        .filter_map(|key| fields.get(key))
-    {
-        if !matches!(source, VolumeSource::Named(_)) || options.has_driver() {
+    let is_local_volume = matches!(source, VolumeSource::Named(_)) && !options.has_driver();
+    for item in ["per_replica", "writers", "move"].into_iter().filter_map(|key| fields.get(key)) {
+        if !is_local_volume {
             item.invalid(report, "applies to named volumes without a driver only; remove it");
         }
+    }
+    if let Some(item) = fields.get("disposable")
+        && !is_local_volume
+        && !matches!(source, VolumeSource::Path(_))
+    {
+        let message = "applies to host paths, and to named volumes without a driver; remove it";
+        item.invalid(report, message);
     }
     if let Some(item) = fields.get("per_replica")
         && options.per_replica

@@ -20,7 +20,7 @@ use crate::model::dependency::{Dependency, DependencyCondition};
 use crate::model::health::ImageCheck;
 use crate::model::job::{
     CheckPort, ConfigFile, CountOrPercent, DisconnectPolicy, HealthCheck, JobKind, JobSpec,
-    NetworkMode, PortSpec, Probe, Promotion, Protocol, PullPolicy, ReschedulePolicy, RestartPolicy,
+    NetworkMode, PortSpec, Probe, Promotion, Protocol, PullPolicy, RestartPolicy,
     SharedNetwork, Subnet, TaskOptions, TaskRuntime, TaskSpec, UpdatePolicy, UpdateStrategy,
     VolumeMount, VolumeSource,
 };
@@ -86,7 +86,7 @@ pub fn with_secrets(spec: &JobSpec) -> Value {
     put_unless_empty(&mut file, "depends_on", depends_on(spec));
     put_unless_empty(&mut file, "placement", placement(spec));
     put_unless_empty(&mut file, "restart", restart(&spec.restart, spec.kind));
-    put_unless_empty(&mut file, "reschedule", reschedule(&spec.reschedule));
+    put_unless_empty(&mut file, "reschedule", reschedule(spec));
     put_unless_empty(&mut file, "update", update(spec));
     put_unless_empty(&mut file, "disconnect", disconnect(&spec.disconnect));
     if let Some(mode) = spec.endpoint_mode {
@@ -695,8 +695,9 @@ fn restart(policy: &RestartPolicy, kind: JobKind) -> Value {
     Value::Object(map)
 }
 
-fn reschedule(policy: &ReschedulePolicy) -> Value {
-    if *policy == ReschedulePolicy::default() {
+fn reschedule(spec: &JobSpec) -> Value {
+    let policy = &spec.reschedule;
+    if *policy == spec.kind.reschedule_default() {
         return Value::Null;
     }
     let attempts = policy.attempts.map_or(json!("unlimited"), |attempts| json!(attempts));

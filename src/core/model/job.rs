@@ -109,7 +109,7 @@ impl JobSpec {
             tasks,
             placement: Placement::default(),
             restart: RestartPolicy::default(),
-            reschedule: ReschedulePolicy::default(),
+            reschedule: kind.reschedule_default(),
             update: UpdatePolicy::default(),
             disconnect: DisconnectPolicy::default(),
             shutdown_delay: Self::shutdown_delay_default(),
@@ -161,6 +161,15 @@ impl JobSpec {
             (None, None) if unique => UpdateOrder::StopFirst,
             _ => UpdateOrder::StartFirst,
         }
+    }
+
+    /// Whether it has data in a path of the host, and states neither an order nor a strategy that
+    /// lets two replicas use that at once.
+    pub fn stops_first_for_host_data(&self) -> bool {
+        let UpdatePolicy { strategy, order, limits, .. } = self.update;
+        matches!(self.kind, JobKind::Service { .. })
+            && (strategy, order, limits) == (UpdateStrategy::Rolling, None, None)
+            && self.tasks.iter().any(TaskSpec::has_host_data)
     }
 
     /// How many of `replicas` may be unavailable during a planned change, and how many more may
@@ -357,6 +366,17 @@ impl JobKind {
     /// A batch job with a single run.
     pub const fn once(timeout: Option<Millis>) -> Self {
         Self::Batch { timeout, completions: 1, parallelism: 1, retries: 0 }
+    }
+
+    /// The reschedule policy of a job file that sets none: what runs until it is stopped never gives
+    /// up. Other jobs read only the delays.
+    pub fn reschedule_default(self) -> ReschedulePolicy {
+        match self {
+            Self::Service { .. } | Self::System => {
+                ReschedulePolicy { attempts: None, ..ReschedulePolicy::default() }
+            }
+            Self::Batch { .. } | Self::Workflow | Self::Framework => ReschedulePolicy::default(),
+        }
     }
 
     /// The restart policy of a job file that sets none: a run of a batch job is not repeated.

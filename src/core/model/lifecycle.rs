@@ -3,9 +3,6 @@
 //! Start-first is the default, unless a fixed host port or local data rules out two at a time: no
 //! healthy replica stops before its replacement is ready. It needs free capacity for `max_parallel`
 //! more.
-//!
-//! Rescheduling gives up late: after 50 attempts with up to five minutes between them, about four
-//! hours. So an outage of its database does not leave a service down.
 
 use std::sync::Arc;
 
@@ -63,7 +60,7 @@ pub struct ReschedulePolicy {
 }
 
 impl Default for ReschedulePolicy {
-    /// The default policy, which survives an outage of a dependency of about four hours.
+    /// What stored jobs have without the key; `JobKind::reschedule_default` is that of job files.
     fn default() -> Self {
         Self {
             attempts: Some(50),

@@ -264,11 +264,12 @@ impl Node {
 
     /// Whether new work may be placed on the node.
     pub fn is_schedulable(&self) -> bool {
-        self.state == NodeState::Ready
-            && self.eligible
-            && self.drain.is_none()
-            && self.probation_until.is_none()
-            && self.blocking_fault().is_none()
+        self.is_in_service() && self.probation_until.is_none() && self.blocking_fault().is_none()
+    }
+
+    /// Whether it is connected, and no operator keeps work away from it.
+    pub fn is_in_service(&self) -> bool {
+        self.state == NodeState::Ready && self.eligible && self.drain.is_none()
     }
 
     /// The fault that keeps new work away.

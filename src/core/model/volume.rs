@@ -1,5 +1,7 @@
 //! Named volumes that the cluster keeps records of: those whose data is on a node's own disk.
 
+use std::path::{Component, Path};
+
 use serde::{Deserialize, Serialize};
 
 use super::allocation::Allocation;
@@ -13,6 +15,28 @@ use super::sparse::static_default;
 /// The name prefix of the further copies that a node has of a volume with `per_replica`. No job can
 /// use it.
 pub const FURTHER_COPY: &str = "orch-copy-";
+
+/// The paths of a host at and below which nothing is an application's data.
+const SYSTEM_PATHS: [&str; 12] = [
+    "/dev",
+    "/etc/localtime",
+    "/etc/timezone",
+    "/lib/modules",
+    "/proc",
+    "/run",
+    "/sys",
+    "/tmp",
+    "/var/cache",
+    "/var/log",
+    "/var/run",
+    "/var/tmp",
+];
+
+fn is_system_path(path: &Path) -> bool {
+    let is_below = |system: &&str| path.starts_with(system);
+    !path.components().any(|part| part == Component::ParentDir)
+        && (path.parent().is_none() || SYSTEM_PATHS.iter().any(is_below))
+}
 
 /// Identifies a volume. Containers and processes don't see each other's.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -236,6 +260,17 @@ impl TaskSpec {
             }
             VolumeSource::Tmpfs | VolumeSource::Own => false,
         }
+    }
+
+    /// Whether it can write to a path of the host that is neither the system's nor disposable.
+    pub fn has_host_data(&self) -> bool {
+        self.volumes.iter().any(|mount| {
+            let VolumeSource::Path(path) = &mount.source else { return false };
+            let how = self.options.mounts.get(&mount.target);
+            !mount.read_only
+                && !how.is_some_and(|how| how.disposable)
+                && !is_system_path(Path::new(path))
+        })
     }
 
     /// The volume of a mount, if that is a named one. `isolated` is the task's project, if that is

@@ -9,7 +9,8 @@ use crate::model::allocation::{AllocStatus, Allocation, StopReason};
 use crate::model::job::JobKind;
 use crate::model::name::JobId;
 use crate::model::time::Millis;
-use crate::state::Job;
+use crate::model::work::WorkMeter;
+use crate::state::{Job, State};
 
 pub(super) fn plan<'s>(pass: &mut Pass<'s>, id: &'s JobId, job: &'s Job) {
     let JobKind::Batch { timeout, completions, parallelism, .. } = job.spec().kind else { return };
@@ -79,6 +80,40 @@ pub(super) fn plan<'s>(pass: &mut Pass<'s>, id: &'s JobId, job: &'s Job) {
     if gang_missing.is_some_and(|missing| pass.requests.len() < first_request + missing) {
         pass.requests.truncate(first_request);
     }
+}
+
+/// The runs of a migration that a later version or the job's removal has left to finish.
+pub(super) fn finishing_runs<'s>(state: &'s State, id: &JobId, job: &Job) -> Vec<&'s Allocation> {
+    let is_left = |alloc: &Allocation| job.finishes_runs || !job.runs_current(alloc.version);
+    let may_have_some = if job.stopped { job.finishes_runs } else { job.versions.len() > 1 };
+    let was_batch = || job.versions.iter().any(|it| matches!(it.spec.kind, JobKind::Batch { .. }));
+    if !may_have_some || !was_batch() || !state.live_of(id).any(|alloc| is_left(alloc)) {
+        return Vec::new();
+    }
+    state.migration_runs(id, &WorkMeter::default()).filter(|alloc| is_left(alloc)).collect()
+}
+
+/// Whether the job has such runs. Then nothing else of it starts, and only their timeout stops them.
+pub(super) fn awaits_migration(pass: &mut Pass<'_>, id: &JobId, job: &Job) -> bool {
+    let state = pass.state;
+    let runs = finishing_runs(state, id, job);
+    if runs.is_empty() {
+        return false;
+    }
+    for alloc in state.live_of(id).filter(|alloc| alloc.is_active()) {
+        if runs.iter().all(|run| run.id != alloc.id) {
+            if !job.active() {
+                pass.stop(alloc.id, StopReason::JobStopped);
+            } else if !job.runs_current(alloc.version) {
+                pass.stop(alloc.id, StopReason::Updated);
+            }
+        } else if let JobKind::Batch { timeout: Some(timeout), .. } =
+            job.policies_of(alloc.version).kind
+        {
+            stop_overdue(pass, timeout, &[alloc]);
+        }
+    }
+    true
 }
 
 fn stop_overdue(pass: &mut Pass<'_>, timeout: Millis, allocs: &[&Allocation]) {

@@ -20,6 +20,13 @@ pub fn waits_for(state: &State, job: &Job) -> Option<String> {
     if state.is_batch_paused(job) {
         return Some(REHEARSAL_WAIT.to_owned());
     }
+    let id = job.spec().id();
+    if let Some(run) = super::batch::finishing_runs(state, &id, job).first() {
+        return Some(format!(
+            "the migration of version {} is still running, and only orch stop {id} would end it early",
+            run.version
+        ));
+    }
     waits_for_dependency(state, job).or_else(|| super::releases::awaited_predecessor(state, job))
 }
 

@@ -267,9 +267,11 @@ fn lack_capacity(pass: &Pass<'_>, id: &JobId, job: &Job, missing: &[u32]) -> boo
     };
     let home = |index: &u32| state.data_node(id, job.spec(), *index);
     let is_away = |index: &u32| match home(index) {
-        Ok(home) => {
-            home.is_some_and(|home| !state.node(home).is_some_and(|node| node.is_schedulable()))
-        }
+        Ok(home) => home.is_some_and(|home| {
+            !state.node(home).is_some_and(|node| {
+                node.is_schedulable() || state.takes_for_data(node, id, job.spec(), *index)
+            })
+        }),
         Err(wait) => matches!(
             wait,
             VolumeWait::Missing { .. }

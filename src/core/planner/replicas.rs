@@ -13,6 +13,9 @@ use crate::model::time::{Millis, Timestamp};
 use crate::state::{Job, State};
 
 pub(super) fn plan<'s>(pass: &mut Pass<'s>, id: &'s JobId, job: &'s Job) {
+    if batch::awaits_migration(pass, id, job) {
+        return;
+    }
     if !job.active() {
         if pass.state.ends_after(id).is_some() {
             return;

@@ -163,6 +163,7 @@ impl ApplyContext<'_> {
         let failed = match (alloc.status, &alloc.desired) {
             (AllocStatus::Complete, _) => return self.end_if_complete(&alloc.job),
             (AllocStatus::Failed, Desired::Run) => alloc.failures >= retries,
+            (AllocStatus::Lost, Desired::Run) => self.state.is_single_run(&alloc),
             // Runs that were stopped for another reason are placed again.
             (status, Desired::Stop(StopReason::TimedOut)) => status.ended(),
             _ => false,

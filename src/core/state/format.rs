@@ -99,6 +99,12 @@ impl ApplyContext<'_> {
                 self.emit_access(AccessEvent::RoleWritten, role.as_str());
             }
         }
+        if begins(Rule::HostData) {
+            self.state.guard_host_data(&self.work);
+        }
+        if begins(Rule::EndlessReschedules) {
+            self.state.lift_reschedule_limits(&self.work);
+        }
         if begins(Rule::RefusalValues) {
             self.work.add(self.state.drop_refusal_sentences());
         }

@@ -95,6 +95,13 @@ pub struct Job {
     /// The databases that agents have found since it was last started, by the name of the volume.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub databases: OrdMap<String, DatabaseKind>,
+    /// Whether its order depends on its data in paths of the host: it has had such data under
+    /// `Rule::HostData`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub guards_host_data: bool,
+    /// It is a migration that was stopped by its removal, so that its started runs continue.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub finishes_runs: bool,
     /// When it was first submitted.
     pub created_at: Timestamp,
     /// The last change by a user.
@@ -428,6 +435,8 @@ impl ApplyContext<'_> {
                 exceptions: None,
                 version_floor: None,
                 databases: OrdMap::new(),
+                guards_host_data: self.state.guards_host_data(spec),
+                finishes_runs: false,
                 created_at: at,
                 changed_at: at,
             };
@@ -536,6 +545,7 @@ impl ApplyContext<'_> {
             job.databases.clear();
         }
         job.retain_databases(&spec);
+        job.guards_host_data |= self.state.guards_host_data(&spec);
         let other_writers =
             self.state.has(Rule::SingleWriters) && job.changes_writers(runs_as, &spec);
         let running = job.versions.iter().rfind(|known| known.runs_as == runs_as);
@@ -596,6 +606,7 @@ impl ApplyContext<'_> {
         });
         self.state.pin_pushed(job, pushed);
         job.stopped = false;
+        job.finishes_runs = false;
         job.purged = false;
         job.outcome = None;
         job.changed_at = at;
@@ -688,9 +699,26 @@ impl ApplyContext<'_> {
     }
 
     pub(super) fn stop_job(&mut self, id: &JobId, purge: bool) -> Result<Reply, Rejected> {
+        self.stop_job_with(id, purge, false)
+    }
+
+    /// Stops a job that a release or a commit no longer has. A migration is not cut off.
+    pub(super) fn stop_removed_job(&mut self, id: &JobId) -> Result<Reply, Rejected> {
+        let finishes_runs = self.state.has(Rule::FinishedMigrations)
+            && self.state.migration_runs(id, &self.work).next().is_some();
+        self.stop_job_with(id, false, finishes_runs)
+    }
+
+    fn stop_job_with(
+        &mut self,
+        id: &JobId,
+        purge: bool,
+        finishes_runs: bool,
+    ) -> Result<Reply, Rejected> {
         let mut job = self.require_job(id)?;
         let version = job.current().version;
-        let changed = !job.stopped || (purge && !job.purged);
+        let changed =
+            !job.stopped || (purge && !job.purged) || (job.finishes_runs && !finishes_runs);
         if !changed {
             return Ok(Reply::Job { version, changed });
         }
@@ -698,6 +726,7 @@ impl ApplyContext<'_> {
         self.work.add_each(route_count(job.spec()), cost::ROW);
         self.work.add_each(self.state.needed_by(id).count(), cost::LOOKUP);
         job.stopped = true;
+        job.finishes_runs = finishes_runs;
         job.purged |= purge;
         job.changed_at = self.stamp.at;
         let change = JobChange::Stopped;
@@ -705,8 +734,8 @@ impl ApplyContext<'_> {
         self.end_deployment(&job, &Reason::JobStopped);
         self.state.put_job(id.clone(), Arc::new(job));
         self.stop_runs(id);
-        if self.state.ends_after(id).is_some() {
-            // The planner stops it when the others have ended.
+        if finishes_runs || self.state.ends_after(id).is_some() {
+            // The planner stops what may be stopped.
             return Ok(Reply::Job { version, changed });
         }
         let mut live = self.live_ids(id);

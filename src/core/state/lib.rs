@@ -27,6 +27,7 @@ pub mod codec;
 pub mod command;
 mod cost;
 mod creation;
+mod defaults;
 pub mod dependencies;
 mod deployments;
 mod endpoints;

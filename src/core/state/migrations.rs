@@ -152,6 +152,41 @@ impl Job {
 }
 
 impl State {
+    /// The started runs of a batch job that another job has depended on since they were placed.
+    /// Stopping one could leave a schema half changed.
+    pub fn migration_runs<'s>(
+        &'s self,
+        id: &JobId,
+        meter: &WorkMeter,
+    ) -> impl Iterator<Item = &'s Allocation> + use<'s> {
+        let job = self.jobs.get(id).filter(|job| job.versions.iter().any(|it| is_batch(&it.spec)));
+        let mut started = Vec::new();
+        if let Some(job) = job {
+            started.extend(self.live_of(id).map(|alloc| &**alloc).filter(|alloc| {
+                alloc.is_active() && alloc.began_at.is_some() && is_batch(job.spec_of(alloc.version))
+            }));
+        }
+        let first = started.iter().map(|alloc| alloc.created_at).min();
+        if !first.is_some_and(|first| self.was_awaited_since(id, first, meter)) {
+            started.clear();
+        }
+        started.into_iter()
+    }
+
+    /// The release that changes or removes a migration may also remove the dependencies on it.
+    fn was_awaited_since(&self, id: &JobId, since: Timestamp, meter: &WorkMeter) -> bool {
+        let has_awaited = |job: &Job| {
+            let replaced_at = job.versions.iter().skip(1).map(|next| Some(next.at)).chain([None]);
+            job.versions.iter().zip(replaced_at).any(|(known, replaced_at)| {
+                replaced_at.is_none_or(|at| at >= since)
+                    && known.spec.depends_on.iter().any(|needed| needed.job == *id)
+            })
+        };
+        let current = self.needed_by(id).filter_map(|other| self.jobs.get(other));
+        let all = current.chain(self.jobs_of(&id.project).map(|(_, job)| job));
+        all.inspect(|_| meter.add(cost::LOOKUP)).any(|job| has_awaited(job))
+    }
+
     /// When the first replica of the current version was placed. Identical replicas of an earlier
     /// submission count only if they still run, or no other version has followed them.
     pub fn first_placed_at(&self, job: &Job) -> Option<Timestamp> {

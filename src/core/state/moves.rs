@@ -9,17 +9,42 @@ use crate::limits::MESSAGE_BYTES_MAX;
 use crate::model::allocation::{AllocStatus, Allocation, Move, StopReason};
 use crate::model::name::{AllocId, JobId};
 use crate::model::node::NodeState;
+use crate::model::job::JobKind;
 use crate::model::reason::Reason;
+use crate::model::run::RunId;
 use crate::model::time::Millis;
 
 /// As long as Mesos waits for an agent.
 const FRAMEWORK_REPLACE_AFTER: Millis = Millis::from_secs(75);
+/// Long enough for the restart of an agent or of its host.
+const SINGLE_RUN_WAIT: Millis = Millis::from_secs(300);
 
 impl crate::State {
+    /// Whether an allocation is a run of a batch job, with or without a trigger, whose file allows
+    /// no second attempt. On a lost node it may still run, or may have done its work.
+    pub(super) fn is_single_run(&self, alloc: &Allocation) -> bool {
+        let is_single = || match &alloc.grant.attempt {
+            Some(attempt) => {
+                let run = self.runs.get(&RunId { job: alloc.job.clone(), number: alloc.index })?;
+                let step = run.workflow.steps.get(usize::from(attempt.step))?;
+                Some(run.workflow.plain && step.retry.attempts == 0)
+            }
+            None => {
+                let spec = self.job(&alloc.job)?.policies_of(alloc.version);
+                let is_once = matches!(spec.kind, JobKind::Batch { retries: 0, .. });
+                Some(is_once && spec.disconnect.replace_after.0 == 0)
+            }
+        };
+        self.has(Rule::SingleRuns) && is_single() == Some(true)
+    }
+
     /// How long an allocation outlasts the loss of its node; none without its job.
     pub fn replace_after(&self, alloc: &Allocation) -> Option<Millis> {
         if alloc.framework_task().is_some() && self.has(Rule::FrameworkTasksWait) {
             return Some(FRAMEWORK_REPLACE_AFTER);
+        }
+        if self.is_single_run(alloc) {
+            return Some(SINGLE_RUN_WAIT);
         }
         Some(self.job(&alloc.job)?.policies_of(alloc.version).disconnect.replace_after)
     }
@@ -140,7 +165,7 @@ impl ApplyContext<'_> {
         if self.node_state(known) == Some(NodeState::Ready) {
             return;
         }
-        let waits = known.grant.attempt.is_none()
+        let waits = (known.grant.attempt.is_none() || self.state.is_single_run(known))
             && known.is_active()
             && self.state.replace_after(known).is_some_and(|time| time.0 > 0);
         if !waits {

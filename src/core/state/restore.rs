@@ -188,6 +188,12 @@ impl ApplyContext<'_> {
         if self.state.has(Rule::SettableTime) && restored.last.at > self.stamp.at {
             restored.shift_times(&TimeShift::uniform(self.stamp.at.ahead_of(restored.last.at)));
         }
+        if self.state.has(Rule::HostData) && !restored.has(Rule::HostData) {
+            restored.guard_host_data(&self.work);
+        }
+        if self.state.has(Rule::EndlessReschedules) && !restored.has(Rule::EndlessReschedules) {
+            restored.lift_reschedule_limits(&self.work);
+        }
         if let Some(project) = options.project.as_ref().or(restored.only_project()) {
             return self
                 .restore_project(project, &restored, options.replace_topics)

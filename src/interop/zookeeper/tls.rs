@@ -59,6 +59,24 @@ fn of_client_ca(path: &Path, reason: impl ToString) -> TlsError {
     TlsError::File { flag: "zk-tls-client-ca", path, reason }
 }
 
+fn client_trust(path: &Path) -> Result<ClientTrust, TlsError> {
+    let read = auth::web::certificates(path).map_err(|error| match error {
+        KeyPairError::File { reason, .. } | KeyPairError::Pair { reason, .. } => {
+            of_client_ca(path, reason)
+        }
+    })?;
+    let trusted = TrustedCertificates::new(read).map_err(|error| of_client_ca(path, error))?;
+    Ok(ClientTrust::Given(trusted))
+}
+
+/// Reads the files as [`acceptor`] does.
+pub fn check(files: &TlsFiles) -> Result<(), TlsError> {
+    if let Some(pair) = &files.pair {
+        auth::web::pair(pair).map_err(|error| of_pair(error, pair))?;
+    }
+    files.client_ca.iter().try_for_each(|path| client_trust(path).map(drop))
+}
+
 /// Creates the TLS acceptor. `cluster` is the certificate where no file has another one.
 pub fn acceptor(
     files: &TlsFiles,
@@ -78,16 +96,7 @@ pub fn acceptor(
         .map_err(|error| TlsError::Pair(error.to_string()))?;
     let builder = match &files.client_ca {
         None => builder.with_no_client_auth(),
-        Some(path) => {
-            let read = auth::web::certificates(path).map_err(|error| match error {
-                KeyPairError::File { reason, .. } | KeyPairError::Pair { reason, .. } => {
-                    of_client_ca(path, reason)
-                }
-            })?;
-            let trusted =
-                TrustedCertificates::new(read).map_err(|error| of_client_ca(path, error))?;
-            builder.with_client_cert_verifier(Arc::new(ClientTrust::Given(trusted)))
-        }
+        Some(path) => builder.with_client_cert_verifier(Arc::new(client_trust(path)?)),
     };
     Ok(TlsAcceptor::from(Arc::new(builder.with_cert_resolver(resolver))))
 }

@@ -104,6 +104,8 @@ impl AcmeFlags {
             parts.ok_or("not a valid login; use USER:PASSWORD")
         })?;
         let tsig = read(tsig.0, self.acme_dns_key_file.as_ref(), tsig_key)?;
+        // Each order reads it again, so that it can be replaced.
+        read("acme-ca", self.acme_ca.as_ref(), super::guard_flags::authorities)?;
         let server = self.acme_dns_server.clone().zip(tsig);
         let webhook = self.acme_dns_webhook.as_ref();
         let dns = AcmeDns {

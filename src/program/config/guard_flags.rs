@@ -107,9 +107,7 @@ impl AuditFlags {
             let is_token = !token.is_empty() && token.bytes().all(|byte| byte.is_ascii_graphic());
             is_token.then(|| token.to_owned()).ok_or("not a token")
         })?;
-        let authorities = read("audit-ca", self.audit_ca.as_ref(), |text| {
-            Authorities::parse(text.as_bytes()).map_err(|_| "no valid certificate in PEM format")
-        })?;
+        let authorities = read("audit-ca", self.audit_ca.as_ref(), authorities)?;
         let certificate = self.certificate()?;
         Ok(AuditExport { syslog, webhook, token, authorities, certificate })
     }
@@ -144,14 +142,18 @@ impl AuditFlags {
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "the simulation parses no settings")]
+pub(super) fn authorities(text: &str) -> Result<Authorities, &'static str> {
+    Authorities::parse(text.as_bytes()).map_err(|_| "no valid certificate in PEM format")
+}
+
 pub(super) fn read<T>(
     flag: &'static str,
     path: Option<&PathBuf>,
     parse: impl Fn(&str) -> Result<T, &'static str>,
 ) -> Result<Option<T>, SettingsError> {
     let Some(path) = path else { return Ok(None) };
-    let text = std::fs::read_to_string(path).map_err(|error| error.to_string());
+    let bytes = crate::disk::read_setting(path).map_err(|error| error.to_string());
+    let text = bytes.and_then(|bytes| String::from_utf8(bytes).map_err(|error| error.to_string()));
     let parsed = text.and_then(|text| parse(&text).map_err(str::to_owned));
     parsed.map(Some).map_err(|reason| SettingsError::File { flag, path: path.clone(), reason })
 }

@@ -6,7 +6,7 @@
 #![cfg_attr(test, expect(clippy::disallowed_methods, reason = "unit tests are not simulated"))]
 
 use orch_auth as auth;
-use orch_env::{clock, net};
+use orch_env::{clock, disk, net};
 use orch_model as model;
 use orch_zookeeper as zookeeper;
 

@@ -32,6 +32,7 @@ mod health;
 mod founding;
 mod measurements;
 mod parts;
+mod peers_file;
 mod process;
 mod proxy;
 mod recovery;

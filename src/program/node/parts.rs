@@ -11,9 +11,11 @@ use tokio::sync::watch;
 use super::error::NodeError;
 use super::process;
 use crate::agent::{self, AgentError};
-use crate::config::{self, ProcessConfig, ProcessFailure, StopSignals};
+use crate::auth::keys::{KeyFiles, KeyStore};
+use crate::config::{self, ProcessConfig, ProcessFailure, ServerPart, StopSignals};
 use crate::env::Env;
 use crate::network::proxy;
+use crate::{auth, zookeeper};
 
 /// Starts the servers and agents of this binary.
 #[derive(Debug, Clone, Copy)]
@@ -39,11 +41,8 @@ impl config::ProcessRunner for Parts {
     }
 
     fn check(&self, process: &ProcessConfig) -> Result<(), String> {
-        process
-            .agent
-            .as_ref()
-            .map_or(Ok(()), agent::validate_config)
-            .map_err(|error| error.to_string())
+        process.server.iter().try_for_each(check_files)?;
+        process.agent.iter().try_for_each(agent::validate_config).map_err(|error| error.to_string())
     }
 
     fn stop_orphaned_replicas(
@@ -57,4 +56,19 @@ impl config::ProcessRunner for Parts {
             }
         })
     }
+}
+
+/// Reads the files that a server reads when it starts, with the same functions.
+fn check_files(part: &ServerPart) -> Result<(), String> {
+    if let Some(files) = part.security.as_ref().and_then(|config| config.web.as_ref()) {
+        auth::web::pair(files).map_err(|error| format!("--tls-cert and --tls-key: {error}"))?;
+    }
+    if let Some((_, files)) = part.zookeeper.as_ref().and_then(|config| config.tls.as_ref()) {
+        zookeeper::tls::check(files).map_err(|error| error.to_string())?;
+    }
+    // Without these settings, only the server's own user has to be able to read the keyring.
+    if part.keys != KeyFiles::default() {
+        KeyStore::check(&part.keys, &part.consensus.data_dir).map_err(|error| error.to_string())?;
+    }
+    Ok(())
 }

@@ -16,6 +16,7 @@ use super::audit::AuditLayer;
 use super::audit_export::AuditExports;
 use super::error::NodeError;
 use super::founding::{self, WaitingServer};
+use super::peers_file::{PeersFile, PeersRecorder};
 use super::security::ServerSecurity;
 use super::{expiries, measurements, recovery, salvage};
 use crate::api::Resources;
@@ -78,7 +79,7 @@ impl Server {
     /// `hosted` are the agent and the proxy in the same process.
     #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     pub(super) async fn start(
-        part: ServerPart,
+        mut part: ServerPart,
         hosted: Vec<MemberId>,
         env: Env,
         metrics: Metrics,
@@ -94,10 +95,20 @@ impl Server {
         let new_id = env.clock.random();
         let storage = Storage::open(dir, new_id, metrics.clone()).await?;
         let programs = StagedBinaries::below(dir);
+        let peers = PeersFile::of(&part);
+        if let Some(file) = &peers
+            && storage.loaded.entries.is_empty()
+            && storage.loaded.last_purged.is_none()
+        {
+            file.rejoin(&mut part)?;
+        }
         let tuning = Tuning::default().limit_to_memory(memory::limit());
         let server =
             Self::start_with((storage, tuning), listeners, part, hosted, env, metrics, stop)
                 .await?;
+        if let Some(file) = peers {
+            server.supervisor.spawn(PeersRecorder { file, consensus: server.consensus.clone() });
+        }
         if programs.dir().exists() {
             server
                 .supervisor

@@ -12,6 +12,7 @@ use super::join::JoinError;
 use super::keyring::{Keyring, KeyringError};
 use super::passphrase::{PassphraseKey, is_locked};
 use super::store::{read, write};
+use crate::disk::read_setting;
 use crate::model::access::KeyId;
 
 /// The keyring's file in the data directory.
@@ -55,8 +56,24 @@ impl KeyStore {
     ///
     /// # Errors
     /// A file can't be used.
-    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     pub fn open(files: &KeyFiles, data_dir: &Path) -> Result<Self, JoinError> {
+        let (keys, is_bare) = Self::read(files, data_dir)?;
+        if is_bare {
+            keys.write(&keys.keyring())?;
+        }
+        Ok(keys)
+    }
+
+    /// Like [`Self::open`], but changes no file.
+    ///
+    /// # Errors
+    /// A file can't be used.
+    pub fn check(files: &KeyFiles, data_dir: &Path) -> Result<(), JoinError> {
+        Self::read(files, data_dir).map(drop)
+    }
+
+    /// Also returns whether the file has yet to be sealed.
+    fn read(files: &KeyFiles, data_dir: &Path) -> Result<(Self, bool), JoinError> {
         let path = files.keyring.clone().unwrap_or_else(|| data_dir.join(KEYRING));
         let wrong = |error| JoinError::Keyring { path: path.display().to_string(), error };
         let bytes = read(&path)?.map(Zeroizing::new);
@@ -65,7 +82,7 @@ impl KeyStore {
         let lock = match &files.passphrase {
             Some(file) => {
                 let path = file.display().to_string();
-                let passphrase = std::fs::read(file).map(Zeroizing::new);
+                let passphrase = read_setting(file).map(Zeroizing::new);
                 let passphrase = passphrase.map_err(|error| JoinError::File { path, error })?;
                 let known = sealed.map(|text| PassphraseKey::from_file(text, &passphrase));
                 Some(known.unwrap_or_else(|| PassphraseKey::new(&passphrase)).map_err(wrong)?)
@@ -84,10 +101,7 @@ impl KeyStore {
             keyring: ArcSwap::from_pointee(keyring),
             write_lock: Mutex::new(()),
         };
-        if is_bare {
-            keys.write(&keys.keyring())?;
-        }
-        Ok(keys)
+        Ok((keys, is_bare))
     }
 
     /// The path of the file.

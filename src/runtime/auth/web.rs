@@ -17,6 +17,7 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::config::WebFiles;
 use super::credentials::{Credentials, provider};
+use crate::disk::read_setting;
 use crate::tls::ClientTrust;
 
 /// Interval at which the files are checked for changes.
@@ -54,8 +55,8 @@ fn file_error(path: &Path, reason: impl ToString) -> KeyPairError {
 /// # Errors
 /// There are none.
 pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, KeyPairError> {
-    let read = CertificateDer::pem_file_iter(path).map_err(|error| file_error(path, error))?;
-    let certificates: Result<Vec<_>, _> = read.collect();
+    let pem = read_setting(path).map_err(|error| file_error(path, error))?;
+    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
     let certificates = certificates.map_err(|error| file_error(path, error))?;
     if certificates.is_empty() {
         return Err(file_error(path, "the file has no certificate"));
@@ -69,8 +70,8 @@ pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, KeyPair
 /// See [`KeyPairError`].
 pub fn pair(files: &WebFiles) -> Result<CertifiedKey, KeyPairError> {
     let chain = certificates(&files.cert)?;
-    let key =
-        PrivateKeyDer::from_pem_file(&files.key).map_err(|error| file_error(&files.key, error))?;
+    let pem = read_setting(&files.key).map_err(|error| file_error(&files.key, error))?;
+    let key = PrivateKeyDer::from_pem_slice(&pem).map_err(|error| file_error(&files.key, error))?;
     let together = |reason: String| KeyPairError::Pair {
         cert: files.cert.display().to_string(),
         key: files.key.display().to_string(),

@@ -15,6 +15,7 @@ use openraft::async_runtime::WatchReceiver as _;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, MissedTickBehavior};
 
+use super::log_disk::SafetyStop;
 use super::core::{Checksums, Core};
 use super::handle::Leadership;
 use super::peers::{CallError, JoinCall, PeerCall, PeerReply};
@@ -318,8 +319,12 @@ pub(super) async fn maintain_membership(core: Arc<Core>) {
 
 fn handle_join_answer(core: &Core, answer: Result<PeerReply, CallError>) {
     core.record_standby(&answer);
-    if let Err(CallError::Retired(message) | CallError::Superseded(message)) = answer {
-        core.fail(message);
+    match answer {
+        // The others refuse it at each start, and it has no vote.
+        Err(CallError::Retired(message)) => core.fail(message),
+        // Old servers could form a majority of their own.
+        Err(CallError::Superseded(message)) => core.stay_out(SafetyStop::Superseded, message),
+        _ => {}
     }
 }
 
@@ -393,7 +398,7 @@ pub(super) async fn compare_checksums(core: Arc<Core>) {
         if let Some((index, mine)) = mine
             && *mine != theirs.checksum
         {
-            core.fail(format!(
+            core.stay_out(SafetyStop::OtherState, format!(
                 "this server's state at entry {index} differs from that of the leader, {} \
                  ({mine:016x}, {:016x} there). To replace this server, remove it from the cluster \
                  (`orch server remove {}`), {}, and start it with --join. Keep what you moved for \

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use super::log_disk::SafetyStop;
 use super::log_store::LogOpenError;
 use crate::env::remedy::{SERVER_MEMBERSHIP, move_aside};
 use crate::fault;
@@ -152,6 +153,19 @@ pub enum OpenError {
         move_aside(SERVER_MEMBERSHIP, Some(dir.as_path()))
     )]
     LogMissing {
+        /// The data directory.
+        dir: PathBuf,
+    },
+    /// It has found earlier that it can't continue without risking data.
+    #[error(
+        "this server has stopped itself because {}, and stays out until it is replaced: {}, as in \
+         \"Replace a server\" in orch help backup",
+        why.cause(),
+        move_aside(SERVER_MEMBERSHIP, Some(dir.as_path()))
+    )]
+    StaysOut {
+        /// What it has found.
+        why: SafetyStop,
         /// The data directory.
         dir: PathBuf,
     },

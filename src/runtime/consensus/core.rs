@@ -24,7 +24,7 @@ use super::handle::{Leadership, ReadError, View};
 use super::health::MemberHealth;
 use super::history::{LogHistory, OtherHistory};
 use super::large::OwnReplies;
-use super::log_disk::ServerIdentity;
+use super::log_disk::{SafetyStop, ServerIdentity};
 use super::old_servers::OldServers;
 use super::peers::{CallError, PeerCall, PeerReply, Peers, ZkEndpoint};
 use super::proposer::PendingProposal;
@@ -236,16 +236,18 @@ impl Core {
 
     /// Changes this server's identity on disk.
     pub(super) async fn change_identity(&self, change: impl FnOnce(&mut ServerIdentity)) {
+        let _permit = self.identity_write.lock().await;
         let mut changed = self.identity();
         change(&mut changed);
         if changed == self.identity() {
             return;
         }
-        let _permit = self.identity_write.lock().await;
         if let Err(error) = self.log.save_identity(changed).await {
             self.fail(format!("can't save this server's identity: {error}"));
         }
-        *self.identity.lock() = changed;
+        // It may have found a reason to stay out meanwhile.
+        let mut identity = self.identity.lock();
+        *identity = ServerIdentity { stop: identity.stop, ..changed };
         self.cluster_id.store(changed.cluster_id, Ordering::Relaxed);
     }
 
@@ -279,6 +281,23 @@ impl Core {
             *known = Some(message);
             true
         });
+    }
+
+    /// Stops the server for good: its service manager would start it again within a second.
+    pub(super) fn stay_out(&self, why: SafetyStop, message: String) {
+        self.identity.lock().stop.get_or_insert(why);
+        self.fail(message);
+    }
+
+    /// Stores the reason of [`Self::stay_out`], if there is one.
+    pub(super) async fn save_stop(&self) {
+        if self.identity().stop.is_none() {
+            return;
+        }
+        let _permit = self.identity_write.lock().await;
+        if let Err(error) = self.log.save_identity(self.identity()).await {
+            tracing::error!(%error, "this server can't record its stop; don't start it again");
+        }
     }
 
     /// Why this server is stopping; none if it is not.

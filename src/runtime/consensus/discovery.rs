@@ -13,6 +13,7 @@ use openraft::Instant as _;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::log_disk::SafetyStop;
 use super::background::{LEADERLESS_MAX, Ticker};
 use super::core::Core;
 use super::peers::{CallError, PeerCall, PeerReply, PeerStatus};
@@ -189,7 +190,7 @@ impl Core {
         let at_stored = answers.get(&member.rpc_addr).filter(is_it);
         if member.id == self.me.id {
             if at_stored.is_some_and(|other| other.process_id != self.discovery.process_id) {
-                self.fail(copy_error(&self.me, &member.rpc_addr).to_string());
+                self.stay_out(SafetyStop::Copy, copy_error(&self.me, &member.rpc_addr).to_string());
             }
             return;
         }

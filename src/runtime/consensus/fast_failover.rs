@@ -12,6 +12,7 @@ use std::time::Duration;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
 use tokio::time::Instant;
 
+use super::log_disk::SafetyStop;
 use super::core::Core;
 use super::peers::{CallError, PeerCall, PeerReply};
 use super::types::TypeConfig;
@@ -86,7 +87,7 @@ impl LeaderConnection {
         // Nothing is lost if the log has them. In another term, a leader may have removed entries
         // that were not committed.
         let Some(last) = self.0.log.ends_before(term, acknowledged) else { return };
-        self.0.fail(format!(
+        self.0.stay_out(SafetyStop::LostWrites, format!(
             "the log ends at entry {last}, but this server has acknowledged entry {acknowledged}: its data \
              directory was restored from an older copy, or its disk has lost writes. It can't continue \
              without risking data: remove it from the cluster (`orch server remove {}` on another \

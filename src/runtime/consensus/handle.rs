@@ -459,6 +459,22 @@ impl Consensus {
         self.core.view().state.format() < self.core.tuning().format && self.members().len() == 1
     }
 
+    /// Waits until the members are others than `known`, and returns them; none once Raft has ended.
+    pub fn changed_members<'a>(&'a self, known: &'a [Server]) -> BoxFuture<'a, Option<Vec<Server>>> {
+        Box::pin(async move {
+            let mut servers = self.core.raft.server_metrics();
+            loop {
+                let membership = servers.borrow_and_update().membership_config.clone();
+                let all = membership.nodes().filter_map(|(id, member)| member.server(*id).ok());
+                let members = Vec::from_iter(all);
+                if members != known {
+                    return Some(members);
+                }
+                servers.changed().await.ok()?;
+            }
+        })
+    }
+
     /// All members.
     pub fn members(&self) -> Vec<Server> {
         self.core.members()
@@ -547,6 +563,7 @@ impl Consensus {
     pub async fn fatal(&self) -> String {
         let mut fatal = self.core.fatal.subscribe();
         let message = fatal.wait_for(Option::is_some).await.map(|message| message.clone());
+        self.core.save_stop().await;
         match message {
             Ok(message) => message.unwrap_or_default(),
             // The sender lives as long as this handle.

@@ -18,6 +18,7 @@ use openraft::raft::AppendEntriesRequest;
 use tokio::sync::watch;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::log_disk::SafetyStop;
 use super::core::Core;
 use super::handle::View;
 use super::peers::PeerCall;
@@ -265,7 +266,7 @@ impl Core {
     }
 
     fn fail_for_history(&self, index: u64) {
-        self.fail(format!(
+        self.stay_out(SafetyStop::OtherHistory, format!(
             "the leader lacks acknowledged writes that this server has, at entry {index} or before: \
              another server's data directory was restored from an older copy, or its disk has lost \
              writes. Only this server's log and snapshots have those writes, so don't delete them: \

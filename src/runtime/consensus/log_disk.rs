@@ -24,6 +24,38 @@ pub struct LoadedLog {
     pub entries: Vec<Entry>,
 }
 
+/// What a server has found out about its own data. A restart does not change that, and the evidence
+/// may be gone by then, for example with the leader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SafetyStop {
+    /// Its log lacks entries that it has acknowledged.
+    LostWrites,
+    /// Its state differs from the leader's.
+    OtherState,
+    /// It has acknowledged writes that a majority lacks.
+    OtherHistory,
+    /// It is a copy of a server that has run since.
+    Copy,
+    /// Its cluster was recovered without it.
+    Superseded,
+}
+
+impl SafetyStop {
+    /// A clause after "because".
+    pub(super) fn cause(self) -> &'static str {
+        match self {
+            Self::LostWrites => "its disk has lost writes that it had acknowledged",
+            Self::OtherState => "its state differs from that of the leader",
+            Self::OtherHistory => {
+                "the leader lacks acknowledged writes that only this server's log and snapshots have"
+            }
+            Self::Copy => "it has a copy of the data directory of a server that was running",
+            Self::Superseded => "its cluster was recovered without it",
+        }
+    }
+}
+
 /// The identity of a server, stored with its log: with an emptied directory, it is a new server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServerIdentity {
@@ -35,6 +67,9 @@ pub struct ServerIdentity {
     pub cluster_id: u64,
     /// It has asked to join a cluster, and must never create one.
     pub joining: bool,
+    /// Why it takes no part in its cluster any more.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stop: Option<SafetyStop>,
 }
 
 /// A change for the disk.

@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tonic::Status;
 
+use super::log_disk::SafetyStop;
 use super::core::Core;
 use super::handle::Consensus;
 use super::peers::{CallError, JoinCall, PeerCall, PeerStatus};
@@ -130,7 +131,7 @@ impl Core {
             Err(error) => Some(error),
         };
         if let Some(CallError::Superseded(message)) = refused {
-            self.fail(message);
+            self.stay_out(SafetyStop::Superseded, message);
         }
         None
     }

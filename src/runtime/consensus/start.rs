@@ -28,7 +28,7 @@ use super::handle::{Consensus, Leadership, View};
 use super::health::{self, MemberHealth};
 use super::history::{self, LogHistory};
 use super::large::OwnReplies;
-use super::log_disk::{LoadedLog, LogDisk, ServerIdentity};
+use super::log_disk::{LoadedLog, LogDisk, SafetyStop, ServerIdentity};
 use super::log_store::{LogOpenError, LogStore};
 use super::old_servers::OldServers;
 use super::peers::{CallError, JoinCall, MemberFault, PeerCall, PeerReply};
@@ -129,6 +129,9 @@ impl Consensus {
         metrics: Metrics,
     ) -> BoxFuture<'static, Result<(Self, Routes), OpenError>> {
         Box::pin(async move {
+            if let Some(why) = storage.identity.stop {
+                return Err(OpenError::StaysOut { why, dir: config.data_dir.clone() });
+            }
             let cluster_id = Arc::new(AtomicU64::new(storage.identity.cluster_id));
             let channels = Channels::new(env.members.clone());
             let peers =
@@ -333,6 +336,7 @@ impl Consensus {
                 tracing::warn!("the log was not closed: {}", MemberFault::DiskStalled);
                 return;
             }
+            core.save_stop().await;
             if let Err(error) = core.raft.shutdown().await {
                 tracing::warn!(%error, "Raft did not stop cleanly");
             }
@@ -354,10 +358,11 @@ impl Core {
         let was_joining = identity.joining && self.log.last().is_none();
         if !self.log.is_pristine() && !was_joining {
             let stored = self.members().into_iter().find(|one| one.id == self.me.id);
-            if let Some(stored) = stored.filter(|stored| stored.rpc_addr != self.me.rpc_addr) {
-                self.check_not_copy(&stored)
-                    .await
-                    .map_err(|error| StartError::Refused(error.to_string()))?;
+            if let Some(stored) = stored.filter(|stored| stored.rpc_addr != self.me.rpc_addr)
+                && let Err(error) = self.check_not_copy(&stored).await
+            {
+                self.stay_out(SafetyStop::Copy, error.to_string());
+                return Err(StartError::Refused(error.to_string()));
             }
             return Ok(());
         }

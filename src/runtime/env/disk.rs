@@ -1,10 +1,12 @@
 //! Durable files, on all kinds of file systems, and what a process may know of those.
 
 use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 use std::sync::Arc;
+
+use crate::limits::SETTING_FILE_BYTES_MAX;
 
 /// tmpfs and ramfs, as statfs(2) names them.
 const IN_MEMORY: [i128; 2] = [0x0102_1994, 0x8584_58f6];
@@ -58,6 +60,21 @@ pub fn sync_directory(path: &Path) -> io::Result<()> {
         }
         synced => synced,
     }
+}
+
+/// Reads a small file that a setting names, such as a key or a bundle of certificates.
+///
+/// # Errors
+/// If it can't be read, or is too large.
+#[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
+pub fn read_setting(path: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    File::open(path)?.take(SETTING_FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
+    if bytes.len() > SETTING_FILE_BYTES_MAX {
+        let message = format!("the file has more than {SETTING_FILE_BYTES_MAX} bytes");
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, message));
+    }
+    Ok(bytes)
 }
 
 /// Writes a file atomically: under another name, synced, and renamed into place. Only its owner may

@@ -16,3 +16,5 @@ pub const API_CALLERS_COUNTED_MAX: usize = 100;
 
 /// Resolved host names that a process caches, in case the name server fails. Internal.
 pub const HOSTS_CACHED_MAX: usize = 1024;
+/// Bytes of a file with certificates, a key, a passphrase or a login that a setting names.
+pub const SETTING_FILE_BYTES_MAX: usize = 4 << 20;

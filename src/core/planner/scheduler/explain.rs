@@ -89,6 +89,7 @@ pub fn explain_replica(
         replica_spread.remove(&nodes, previous);
     }
     let stops_first = spec.order() == UpdateOrder::StopFirst
+        || (state.guards_host_data(spec) && spec.stops_first_for_host_data())
         || state.job(&id).is_some_and(|job| !job.allows_overlap() && job.must_stop_first());
     let stops = if stops_first { request.replaced() } else { None };
     let used = |node: &NodeName| {

@@ -259,6 +259,8 @@ impl<'s> Fleet<'s> {
             let state = self.state;
             let node = &self.view.nodes[at];
             let is_suitable = job.suitable.contains(at)
+                || (!node.is_schedulable()
+                    && refusal::replica_refusal(state, request, node).is_none())
                 || (state.resumes_on(request.id, request.index, node)
                     && refusal::refusal_when_empty(state, request.spec, node).is_none());
             (is_suitable && self.refusal(job, request, at).is_none()).then_some(at)
@@ -283,8 +285,7 @@ impl<'s> Fleet<'s> {
         let (job, left) = self.begin_search(request);
         let why = |name: &NodeName| {
             let at = self.view.nodes.find(name)?;
-            let images = request.image_needs(self.state);
-            refusal::kind_refusal(self.state, request, &images, &self.view.nodes[at])
+            refusal::replica_refusal(self.state, request, &self.view.nodes[at])
                 .or_else(|| self.refusal(&job, request, at))
         };
         let mut refusals = job.suitable.refusals.clone();

@@ -445,8 +445,27 @@ pub(super) fn kind_refusal(
     images: &ImageNeeds,
     node: &Node,
 ) -> Option<NodeRefusal> {
-    status_refusal(node)
-        .or_else(|| project_refusal(state, request.spec, node))
+    status_refusal(node).or_else(|| match_refusal(state, request, images, node))
+}
+
+/// Like [`kind_refusal`] for one replica, whose data may be on the node.
+pub(super) fn replica_refusal(
+    state: &State,
+    request: &PlacementRequest<'_>,
+    node: &Node,
+) -> Option<NodeRefusal> {
+    let status = status_refusal(node)
+        .filter(|_| !state.takes_for_data(node, request.id, request.spec, request.index));
+    status.or_else(|| match_refusal(state, request, &request.image_needs(state), node))
+}
+
+fn match_refusal(
+    state: &State,
+    request: &PlacementRequest<'_>,
+    images: &ImageNeeds,
+    node: &Node,
+) -> Option<NodeRefusal> {
+    project_refusal(state, request.spec, node)
         .or_else(|| requirement_refusal(request.spec, node))
         .or_else(|| image_refusal(images, node))
         .or_else(|| network_fault_refusal(request.spec, node))

@@ -169,7 +169,11 @@ impl ApplyContext<'_> {
             || Some(row.version) == back
             || stands_in() == Some(true)
             || self.is_fallback(&row, &job);
-        let is_open = node.is_schedulable() || self.state.resumes_on(&row.job, row.index, node);
+        let is_open = node.is_schedulable()
+            || self.state.resumes_on(&row.job, row.index, node)
+            || job.version(row.version).is_some_and(|known| {
+                self.state.takes_for_data(node, &row.job, &known.spec, row.index)
+            });
         if !planned || !job.active() || !is_open {
             return None;
         }

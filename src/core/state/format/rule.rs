@@ -294,5 +294,15 @@ rules! {
         AllPermissions,
         /// The stored reply to a refused request has its code and reason, and no sentence.
         RefusalValues,
+        /// A service that writes to a directory of the host is updated stop-first by default.
+        HostData,
+        /// Services and system jobs with the earlier default of 50 reschedules have no limit.
+        EndlessReschedules,
+        /// A migration that is removed by a release or a source finishes the runs that have started.
+        FinishedMigrations,
+        /// A run of a batch job without retries waits for its lost node, and then fails.
+        SingleRuns,
+        /// A replica is placed on the node with its data also if that is degraded or on probation.
+        StartsWithData,
     }
 }

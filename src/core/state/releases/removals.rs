@@ -120,7 +120,7 @@ impl ApplyContext<'_> {
         removal.definition = job.definition();
         removal.status = RemovalStatus::Stopped(cause);
         // Nothing refuses to stop a job that exists.
-        drop(self.stop_job(&id, false));
+        drop(self.stop_removed_job(&id));
         let message = format!("stopped job {name}, because {}", release.removal_reason(cause));
         self.emit_release(&release.id, ReleaseEvent::Removed, message);
         if release.undoes.is_none() && !self.exceeds_work(RELEASE_WORK_MS) {

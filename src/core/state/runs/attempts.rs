@@ -345,6 +345,13 @@ impl ApplyContext<'_> {
                     &remark.unwrap_or_default(),
                 );
             }
+            Err((_, why))
+                if (alloc.status, &alloc.desired) == (AllocStatus::Lost, &Desired::Run)
+                    && !run.stops(step)
+                    && self.state.is_single_run(alloc) =>
+            {
+                self.end_cell(&mut run, step, cell, StepStatus::Failed, &why);
+            }
             Err((failure, why)) => {
                 let why = over_budget.unwrap_or(why);
                 self.handle_cell_failure(&mut run, (step, cell), of_step, failure, &why)

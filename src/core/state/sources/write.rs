@@ -242,6 +242,8 @@ impl ApplyContext<'_> {
                 } else {
                     submit(self)?;
                 }
+            } else if let Command::StopJob { job, .. } = &command {
+                self.stop_removed_job(job)?;
             } else {
                 self.execute(&command)?;
             }

@@ -9,6 +9,7 @@ use super::advice::{UNMOUNTED_DISK, listing_advice, recover_advice, use_command}
 use super::table::{CopyId, CopyStatus, RecordOrigin, Volume, VolumeUser};
 use crate::model::allocation::Allocation;
 use crate::model::job::{JobKind, JobSpec, VolumeSource};
+use crate::model::node::Node;
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::node::NodeState;
 use crate::model::source::ItemKey;
@@ -253,6 +254,17 @@ impl State {
             None => !mount.is_disposable,
         };
         self.has_home(spec) || self.volume_uses(spec).iter().any(binds)
+    }
+
+    /// Whether a node takes a replica because it has its data. A fault or probation only steers the
+    /// replicas that have a choice.
+    pub fn takes_for_data(&self, node: &Node, id: &JobId, spec: &JobSpec, index: u32) -> bool {
+        let has_anonymous =
+            || self.job(id).and_then(|job| job.volume_nodes.get(&index)) == Some(&node.name);
+        self.has(Rule::StartsWithData)
+            && node.is_in_service()
+            && (matches!(self.data_node(id, spec, index), Ok(Some(home)) if *home == node.name)
+                || has_anonymous())
     }
 
     /// Whether data that has to be kept is on a node.

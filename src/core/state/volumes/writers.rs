@@ -16,9 +16,11 @@ impl Job {
         self.databases.get(&mount.directory.volume.name).copied()
     }
 
-    /// Whether a volume allows only one writer, whatever the job's update policy says.
+    /// Whether a volume allows only one writer, whatever the job's update policy says, or the policy
+    /// leaves open whether two may write to a path of the host.
     pub fn must_stop_first(&self) -> bool {
-        self.spec().write_mounts(None).iter().any(|mount| self.has_one_writer(mount))
+        (self.guards_host_data && self.spec().stops_first_for_host_data())
+            || self.spec().write_mounts(None).iter().any(|mount| self.has_one_writer(mount))
     }
 
     pub(super) fn has_one_writer(&self, mount: &WriteMount<'_>) -> bool {

@@ -71,7 +71,7 @@ async fn everything_is_there_after_a_restart() {
     assert!(log.is_pristine());
     assert_eq!(
         identity,
-        ServerIdentity { format: FORMAT, server_id: 7, cluster_id: 0, joining: false }
+        ServerIdentity { format: FORMAT, server_id: 7, cluster_id: 0, joining: false, stop: None }
     );
     let vote = Vote::new(3, 9);
     log.save_vote(&vote).await.unwrap();

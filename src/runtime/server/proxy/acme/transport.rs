@@ -17,6 +17,7 @@ use serde_json::Value;
 
 use crate::auth::client::{Authorities, outside_config};
 use crate::clock::SharedClock;
+use crate::env::disk::read_setting;
 use crate::env::Env;
 use crate::env::egress::{EgressClient, EgressRequest, EgressRoute, EgressRules};
 use crate::model::time::Millis;
@@ -51,7 +52,7 @@ impl AcmeTransport {
         let mut rules = EgressRules::new(EgressRoute::Direct);
         rules.sends_user_agent = true;
         if let Some(path) = root {
-            rules.tls = Some(outside_config(Some(&Authorities::parse(&std::fs::read(path)?)?))?);
+            rules.tls = Some(outside_config(Some(&Authorities::parse(&read_setting(path)?)?))?);
         }
         let client = Arc::new(EgressClient::new(&env.egress, rules));
         Ok(Self { client, clock: env.clock.clone(), last: Arc::default() })
