@@ -245,9 +245,17 @@ pub enum EphemeralOwner {
 }
 
 impl EphemeralOwner {
-    /// Decodes `ephemeralOwner`. ZooKeeper 3.5.3 marked a TTL only by the highest bit, which is
-    /// recognized too: the bits in between are 0 then. In a session id these hold the time, and ids
-    /// of servers 128 and 255 begin like a TTL.
+    /// Decodes `ephemeralOwner`, given whether a session has that ID. Those of the servers 128 and
+    /// 255 have the bits of a TTL for hours after their hosts have booted.
+    pub fn among(number: i64, is_session: impl FnOnce(i64) -> bool) -> Self {
+        match Self::of(number) {
+            Self::Ttl(_) if is_session(number) => Self::Session(number),
+            owner => owner,
+        }
+    }
+
+    /// Decodes `ephemeralOwner` by its bits alone. ZooKeeper 3.5.3 marked a TTL only by the highest
+    /// bit.
     pub fn of(number: i64) -> Self {
         match (number, number & !TTL_MS_MAX) {
             (0, _) => Self::Persistent,
@@ -281,10 +289,11 @@ mod tests {
 
     #[test]
     fn sessions_of_any_server_are_distinguished_from_times_to_live() {
-        // As a server makes them: its number, then the time.
+        // As a server makes them: its number, then its host's uptime of two hours.
         for server in [1_i64, 127, 128, 254, 255] {
-            let session = server << 56 | (0x019b_3a00_1234_i64 << 24 >> 8 & 0x00ff_ffff_ffff_ffff);
-            assert_eq!(EphemeralOwner::of(session), EphemeralOwner::Session(session), "{server}");
+            let session = server << 56 | 7_200_000 << 16 | 1;
+            let owner = EphemeralOwner::among(session, |id| id == session);
+            assert_eq!(owner, EphemeralOwner::Session(session), "{server}");
         }
         for ttl in [1, TTL_MS_MAX] {
             assert_eq!(

@@ -372,6 +372,22 @@ impl Role {
 /// The name of the token that requests without a token use. It has no secret.
 pub const ANONYMOUS_TOKEN: &str = "everybody";
 
+/// The login of a browser with a token; ordered by age.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct BrowserSession {
+    /// In cluster time.
+    pub opened_at: Timestamp,
+    /// A random number.
+    pub id: u64,
+}
+
+impl BrowserSession {
+    /// Whether its time is over.
+    pub fn has_expired(self, now: Timestamp) -> bool {
+        now.since(self.opened_at).0 >= crate::limits::BROWSER_SESSION_MS
+    }
+}
+
 /// An API token, with the permissions of its holder.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ApiToken {

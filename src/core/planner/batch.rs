@@ -90,7 +90,7 @@ pub(super) fn finishing_runs<'s>(state: &'s State, id: &JobId, job: &Job) -> Vec
     if !may_have_some || !was_batch() || !state.live_of(id).any(|alloc| is_left(alloc)) {
         return Vec::new();
     }
-    state.migration_runs(id, &WorkMeter::default()).filter(|alloc| is_left(alloc)).collect()
+    state.migration_runs(id, &WorkMeter::unlimited()).filter(|alloc| is_left(alloc)).collect()
 }
 
 /// Whether the job has such runs. Then nothing else of it starts, and only their timeout stops them.

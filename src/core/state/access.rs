@@ -3,6 +3,7 @@
 
 pub mod declared;
 pub mod readmission;
+mod sessions;
 
 use std::sync::Arc;
 
@@ -10,7 +11,7 @@ use imbl::{OrdMap, Vector};
 use serde::{Deserialize, Serialize};
 
 use super::event::{AccessEvent, Event};
-use super::format::Rule;
+use super::format::{FORMAT_MIN, Rule};
 use super::projects::format_list;
 use super::table::{Change, Table};
 use super::time::{TimeShift, change_each, shift_all};
@@ -19,7 +20,7 @@ use crate::limits::{
     API_TOKENS_MAX, AUTHORITIES_MAX, JOIN_TOKEN_KEPT_MS, JOIN_TOKENS_MAX, USER_LOGINS_MAX,
 };
 use crate::model::access::{
-    ANONYMOUS_TOKEN, Admission, ApiToken, Authority, Digest, IssuedCertificate, JoinToken, KeyId,
+    ANONYMOUS_TOKEN, Admission, ApiToken, Authority, BrowserSession, Digest, IssuedCertificate, JoinToken, KeyId,
     MemberId, MemberRole,
 };
 use crate::model::issuer::{TokenHolder, User};
@@ -109,11 +110,24 @@ pub enum AccessChange {
         /// The certificate's key and expiry.
         certificate: IssuedCertificate,
     },
+    /// Logs a browser out.
+    EndSession {
+        /// The token with which it has logged in.
+        token: TokenName,
+        session: BrowserSession,
+    },
 }
 
 impl Change for AccessChange {
     fn name(&self) -> &'static str {
         "change_access"
+    }
+
+    fn format(&self) -> u32 {
+        match self {
+            Self::EndSession { .. } => Rule::EndedSessions.format(),
+            _ => FORMAT_MIN,
+        }
     }
 
     fn base_work(&self, state: &State) -> u64 {
@@ -137,6 +151,7 @@ pub struct AccessTable {
     secret_admissions: Vector<declared::SecretAdmission>,
     /// The tokens of `--admin-token-file` so far, oldest first.
     declared_tokens: Vector<Digest>,
+    ended_sessions: OrdMap<TokenName, Arc<sessions::EndedSessions>>,
     /// Derived from `tokens`.
     by_digest: OrdMap<Digest, TokenName>,
 }
@@ -150,6 +165,7 @@ pub(super) enum AccessRow {
     Token(Arc<ApiToken>),
     SecretAdmission(declared::SecretAdmission),
     DeclaredToken(Digest),
+    EndedSessions(TokenName, Arc<sessions::EndedSessions>),
 }
 
 impl AccessTable {
@@ -262,7 +278,7 @@ impl AccessTable {
 
     /// The number of tokens that a change may have to scan.
     pub(super) fn rows_count(&self) -> usize {
-        self.tokens.len() + self.join_tokens.len()
+        self.tokens.len() + self.join_tokens.len() + self.ended_sessions.len()
     }
 
     pub(super) fn put_token(&mut self, token: Arc<ApiToken>) {
@@ -292,12 +308,15 @@ impl Table for AccessTable {
         let tokens = self.tokens.values().cloned().map(AccessRow::Token);
         let admissions = self.secret_admissions.iter().cloned().map(AccessRow::SecretAdmission);
         let declared = self.declared_tokens.iter().copied().map(AccessRow::DeclaredToken);
+        let ended = self.ended_sessions.iter();
+        let ended = ended.map(|(token, ended)| AccessRow::EndedSessions(token.clone(), ended.clone()));
         authorities
             .chain(join_tokens)
             .chain(members)
             .chain(tokens)
             .chain(admissions)
             .chain(declared)
+            .chain(ended)
     }
 
     fn put_row(&mut self, row: AccessRow) {
@@ -312,6 +331,9 @@ impl Table for AccessTable {
             AccessRow::Token(token) => self.put_token(token),
             AccessRow::SecretAdmission(entry) => self.secret_admissions.push_back(entry),
             AccessRow::DeclaredToken(digest) => self.declared_tokens.push_back(digest),
+            AccessRow::EndedSessions(token, ended) => {
+                self.ended_sessions.insert(token, ended);
+            }
         }
     }
 
@@ -482,9 +504,28 @@ impl ApplyContext<'_> {
                 if !self.state.access.drop_token(name) {
                     return Err(Rejected::not_found("token", name));
                 }
+                if self.state.has(Rule::RevokedRoles) {
+                    self.end_roles_of(name);
+                }
                 self.emit_access(AccessEvent::TokenRevoked, name.as_str());
                 Ok(Reply::Done)
             }
+            AccessChange::EndSession { token, session } => {
+                self.state.access.end_session(token, *session, now).map(|()| Reply::Done)
+            }
+        }
+    }
+
+    /// Roles are given to a name, which the next token may have.
+    fn end_roles_of(&mut self, token: &TokenName) {
+        self.work.add_each(self.state.roles.unbind_token(token), cost::LOOKUP);
+        let memberships = self.state.projects.memberships(token).cloned().unwrap_or_default();
+        for name in memberships.keys() {
+            let Some(known) = self.state.projects.get(name) else { continue };
+            let mut project = (**known).clone();
+            self.work.add(cost::ROW + work::of(&project.settings));
+            project.settings.members.remove(token);
+            self.state.put_project(project);
         }
     }
 

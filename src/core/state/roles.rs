@@ -15,7 +15,7 @@ use crate::cluster_limits::ClusterLimit;
 use crate::limits::{BINDINGS_MAX, ISSUERS_MAX, ROLES_MAX};
 use crate::model::access::{ApiToken, Kind, Permission, Role, Verb};
 use crate::model::issuer::{Issuer, OidcProvider, TokenHolder};
-use crate::model::name::{IssuerName, ProjectName, RoleName};
+use crate::model::name::{IssuerName, ProjectName, RoleName, TokenName};
 use crate::model::role::{CustomRole, RoleBinding, RoleRule, Subject, matches};
 use crate::model::time::Timestamp;
 use crate::model::work;
@@ -248,6 +248,11 @@ impl Roles {
                 self.put_row(row);
             }
         }
+    }
+
+    /// Removes the bindings of a token, and returns their number.
+    pub(super) fn unbind_token(&mut self, name: &TokenName) -> usize {
+        self.bindings.remove(&Subject::Token(name.clone())).map_or(0, |bound| bound.len())
     }
 
     fn unbind_all(&mut self, is_meant: impl Fn(&RoleBinding) -> bool) {

@@ -5,6 +5,7 @@
 //! ZooKeeper writes a snapshot while it applies transactions. The name has the last zxid that is
 //! completely included; later transactions may be included in part, and can be applied again.
 
+use std::collections::BTreeSet;
 use std::io::{self, Read, Write};
 
 use simd_adler32::Adler32;
@@ -302,13 +303,17 @@ pub struct SnapshotContents {
 pub fn verify(input: impl Read) -> Result<SnapshotContents, SnapshotError> {
     let mut reader = SnapshotReader::open(input)?;
     let mut contents = SnapshotContents::default();
+    let mut sessions = BTreeSet::new();
     while let Some(row) = reader.next_row()? {
         match row {
-            SnapshotRow::Session(_) => contents.sessions += 1,
+            SnapshotRow::Session(session) => {
+                contents.sessions += 1;
+                sessions.insert(session.id);
+            }
             SnapshotRow::Acl(_) => contents.acls += 1,
             SnapshotRow::Node(node) => {
                 contents.nodes += 1;
-                let owner = EphemeralOwner::of(node.stat.ephemeral_owner);
+                let owner = EphemeralOwner::among(node.stat.ephemeral_owner, |id| sessions.contains(&id));
                 contents.ttl_nodes += u64::from(matches!(owner, EphemeralOwner::Ttl(_)));
             }
         }

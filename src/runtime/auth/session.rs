@@ -1,4 +1,5 @@
-//! The session of a browser: an API token in two halves.
+//! The session of a browser: an API token that the keyring has sealed together with the session's ID,
+//! in two halves. Both together still don't reveal the token, so that a logout can end the session.
 //!
 //! A browser sends cookies to every port of a host, also to those of tasks. So the cookie has one half, and
 //! pages keep the other, which only pages of this server can read. Scripts can't read the cookie, and a
@@ -7,8 +8,14 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::rand::{SecureRandom as _, SystemRandom};
+use zeroize::Zeroizing;
 
 use super::keyring::KeyringError;
+use super::signer::Signer;
+use crate::model::access::BrowserSession;
+use crate::model::time::Timestamp;
+
+const PURPOSE: &str = "session of a browser";
 
 /// Only accepted by browsers over TLS, for this host alone.
 pub const COOKIE: &str = "__Host-orch";
@@ -30,7 +37,7 @@ pub struct SessionCredentials<'a> {
 }
 
 impl SessionCredentials<'_> {
-    /// The secret of the token; none without a session, or with only a part of one.
+    /// The sealed session; none without a session, or with only a part of one.
     pub fn secret(&self) -> Option<Vec<u8>> {
         let mut cookies = self.cookies.split(';');
         let kept =
@@ -43,12 +50,33 @@ impl SessionCredentials<'_> {
     }
 }
 
+impl Signer {
+    /// The two halves of a session with the secret of a token.
+    ///
+    /// # Errors
+    /// The keyring can't be used.
+    pub fn seal_session(
+        &self,
+        session: BrowserSession,
+        token: &[u8],
+    ) -> Result<[String; 2], KeyringError> {
+        let numbers = [session.opened_at.0, session.id].map(u64::to_be_bytes);
+        split_secret(&self.seal(PURPOSE, &Zeroizing::new([numbers.as_flattened(), token].concat()))?)
+    }
+
+    /// A session and the secret of its token; none unless this cluster has sealed them.
+    pub fn open_session(&self, sealed: &[u8]) -> Option<(BrowserSession, Zeroizing<Vec<u8>>)> {
+        let plain = self.open_sealed(PURPOSE, sealed).ok()?;
+        let (opened_at, rest) = plain.split_first_chunk()?;
+        let (id, token) = rest.split_first_chunk()?;
+        let opened_at = Timestamp(u64::from_be_bytes(*opened_at));
+        Some((BrowserSession { opened_at, id: u64::from_be_bytes(*id) }, token.to_vec().into()))
+    }
+}
+
 /// Splits a secret into two texts, neither of which reveals anything about it alone.
-///
-/// # Errors
-/// The operating system has no random numbers.
 #[expect(clippy::disallowed_methods, reason = "the simulation never logs in to the console")]
-pub fn split_secret(secret: &[u8]) -> Result<[String; 2], KeyringError> {
+fn split_secret(secret: &[u8]) -> Result<[String; 2], KeyringError> {
     let mut pad = vec![0; secret.len()];
     SystemRandom::new().fill(&mut pad).map_err(|_| KeyringError::Random)?;
     let other: Vec<u8> = pad.iter().zip(secret).map(|(pad, byte)| pad ^ byte).collect();

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use openraft::async_runtime::WatchReceiver as _;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -464,7 +465,7 @@ impl Consensus {
         Box::pin(async move {
             let mut servers = self.core.raft.server_metrics();
             loop {
-                let membership = servers.borrow_and_update().membership_config.clone();
+                let membership = servers.borrow_watched().membership_config.clone();
                 let all = membership.nodes().filter_map(|(id, member)| member.server(*id).ok());
                 let members = Vec::from_iter(all);
                 if members != known {

@@ -10,7 +10,7 @@ use crate::auth::client_certs::Chain;
 use crate::control::Problem;
 use crate::control::audit::AuditRecord;
 use crate::control::trace::RequestTrace;
-use crate::model::access::{ANONYMOUS_TOKEN, ApiToken, Kind, Permission, Role, Verb};
+use crate::model::access::{BrowserSession, ANONYMOUS_TOKEN, ApiToken, Kind, Permission, Role, Verb};
 use crate::model::name::ProjectName;
 use crate::model::role::RoleRule;
 use crate::state::State;
@@ -31,6 +31,8 @@ pub struct Caller {
     pub from: SocketAddr,
     pub identity: CallerIdentity,
     pub(crate) source: IdentitySource,
+    /// The session of the browser that has sent the request.
+    pub session: Option<BrowserSession>,
     /// The projects of which its token is a member.
     pub roles: Option<Memberships>,
     /// The roles that are bound to it.
@@ -133,6 +135,7 @@ impl Caller {
             audit: AuditRecord::default(),
             trace: None,
             only_new: false,
+            session: None,
             needs_image_permissions: true,
             name,
         }

@@ -25,6 +25,8 @@ pub enum PresentedCredential {
     Known(CallerIdentity),
     /// A token of any kind; empty if its header has none.
     Secret(Zeroizing<Vec<u8>>),
+    /// The sealed session of a browser.
+    Session(Vec<u8>),
     /// A client certificate, or nothing.
     Certificate(Option<Chain>),
 }
@@ -47,6 +49,30 @@ pub async fn identify_secret(
     caller(context, from, credential).await
 }
 
+pub async fn caller(
+    context: &Context,
+    from: SocketAddr,
+    credential: PresentedCredential,
+) -> Caller {
+    let PresentedCredential::Session(sealed) = &credential else {
+        return authenticate(context, from, credential).await;
+    };
+    let opened = context.security.as_ref().and_then(|it| it.signer.open_session(sealed));
+    let now = context.consensus.state_time();
+    if let Some((session, secret)) = opened.filter(|(session, _)| !session.has_expired(now)) {
+        let mut found = authenticate(context, from, PresentedCredential::Secret(secret)).await;
+        let state = context.consensus.views().borrow().state.clone();
+        let has_ended = matches!(&found.identity, CallerIdentity::Token(token)
+            if state.access().has_logged_out(&token.name, session));
+        if !has_ended {
+            found.session = Some(session);
+            return found;
+        }
+    }
+    let unknown = CallerIdentity::Unknown(AuthFailure::WrongToken);
+    authenticate(context, from, PresentedCredential::Known(unknown)).await
+}
+
 pub fn everybody_as(role: Role) -> CallerIdentity {
     let Ok(name) = ANONYMOUS_TOKEN.parse() else {
         return CallerIdentity::Unknown(AuthFailure::NoToken);
@@ -54,7 +80,7 @@ pub fn everybody_as(role: Role) -> CallerIdentity {
     CallerIdentity::Anonymous(Arc::new(ApiToken { role: Some(role), ..ApiToken::named(name) }))
 }
 
-pub async fn caller(
+async fn authenticate(
     context: &Context,
     from: SocketAddr,
     credential: PresentedCredential,
@@ -62,7 +88,7 @@ pub async fn caller(
     let mut state = context.consensus.views().borrow().state.clone();
     let stored = match &credential {
         PresentedCredential::Secret(secret) => state.access().token_of(&digest(secret)).cloned(),
-        PresentedCredential::Known(_) | PresentedCredential::Certificate(_) => None,
+        _ => None,
     };
     // Root on a server's host gets in however many others try.
     if let Some(own) = stored.as_ref().filter(|token| token.is_server_admin_token()) {
@@ -164,6 +190,8 @@ async fn in_state(
     match credential {
         PresentedCredential::Known(identity) => identity.clone(),
         PresentedCredential::Secret(secret) => by_secret(context, state, secret).await,
+        // Its token is checked once it is unsealed.
+        PresentedCredential::Session(_) => CallerIdentity::Unknown(AuthFailure::WrongToken),
         PresentedCredential::Certificate(chain) => by_certificate(context, state, chain.as_ref()),
     }
 }

@@ -1,5 +1,5 @@
-//! Ends connections whose API token is revoked, expires, or loses a role: an event
-//! stream or a command in a task can last for days.
+//! Ends connections whose API token is revoked, expires or loses a role, or whose browser has logged
+//! out: an event stream or a command in a task can last for days.
 
 use std::io;
 use std::pin::Pin;
@@ -16,7 +16,7 @@ use crate::auth::client_certs::Chain;
 use crate::control::Caller;
 use crate::control::ConsensusReader;
 use crate::control::federated::is_still_trusted;
-use crate::model::access::{ApiToken, Digest};
+use crate::model::access::{ApiToken, BrowserSession, Digest};
 use crate::model::time::Timestamp;
 use crate::state::State;
 use crate::state::projects::Memberships;
@@ -48,6 +48,7 @@ struct UsedToken {
     token: Arc<ApiToken>,
     roles: Option<Memberships>,
     granted: Vec<GrantedRole>,
+    session: Option<BrowserSession>,
 }
 
 /// Whether a token is federated, and so not stored in the state.
@@ -115,8 +116,10 @@ impl TrackedConnection {
                 || known == token
                 || (is_federated(known) && is_federated(token) && known.holder == token.holder)
         };
-        let has_same =
-            |used: &UsedToken| used.roles == caller.roles && used.granted == caller.granted;
+        let session = caller.session;
+        let has_same = |used: &UsedToken| {
+            used.roles == caller.roles && used.granted == caller.granted && used.session == session
+        };
         match used_tokens.iter_mut().find(|used| is_same(&used.token) && has_same(used)) {
             // A renewed one stands for its predecessor.
             Some(used) if used.token.expires_at < token.expires_at => used.token = token.clone(),
@@ -124,7 +127,7 @@ impl TrackedConnection {
             None => {
                 let roles = caller.roles.clone();
                 let granted = caller.granted.clone();
-                used_tokens.push(UsedToken { token: token.clone(), roles, granted });
+                used_tokens.push(UsedToken { token: token.clone(), roles, granted, session });
             }
         }
     }
@@ -135,12 +138,15 @@ impl TrackedConnection {
 
     pub fn is_valid(&self, state: &State, now: Timestamp) -> bool {
         let used_tokens = self.tokens.lock();
-        used_tokens.iter().all(|UsedToken { token, roles, granted }| {
+        used_tokens.iter().all(|UsedToken { token, roles, granted, session }| {
             let has = state.projects().memberships(&token.name);
             let is_kept = |(project, role)| has.and_then(|has| has.get(project)) == Some(role);
             let bound = if granted.is_empty() { Vec::new() } else { state.roles().of(token) };
             !token.has_expired(now)
                 && is_current(state, token)
+                && session.is_none_or(|session| {
+                    !session.has_expired(now) && !state.access().has_logged_out(&token.name, session)
+                })
                 && roles.iter().flatten().all(is_kept)
                 && granted.iter().all(|had| bound.contains(had))
         })

@@ -24,11 +24,14 @@ use zeroize::Zeroizing;
 pub async fn identify(State(context): State<Context>, request: Request, next: Next) -> Response {
     let tls = request.extensions().get::<ApiConnectionInfo>().is_some_and(|arrival| arrival.tls);
     let secret = match request.headers().get(header::AUTHORIZATION) {
-        Some(header) => Some(bearer(header.as_bytes()).unwrap_or_default().to_vec()),
-        None => session_secret(request.headers()),
+        Some(header) => {
+            let secret = bearer(header.as_bytes()).unwrap_or_default().to_vec();
+            Some(PresentedCredential::Secret(secret.into()))
+        }
+        None => session_secret(request.headers()).map(PresentedCredential::Session),
     };
     let credential = match (&context.security, secret) {
-        (Some(_), Some(secret)) if tls => PresentedCredential::Secret(secret.into()),
+        (Some(_), Some(secret)) if tls => secret,
         (Some(_), None) if tls => PresentedCredential::Certificate(
             request.extensions().get::<Arc<TrackedConnection>>().and_then(|line| line.chain()),
         ),
@@ -121,7 +124,7 @@ pub fn set_caller(request: &mut Request, mut caller: Caller) {
     request.extensions_mut().insert(caller);
 }
 
-/// The secret of a browser's token.
+/// The sealed session of a browser.
 fn session_secret(headers: &HeaderMap) -> Option<Vec<u8>> {
     let text = |name| headers.get(name)?.to_str().ok();
     // HTTP/2 may bring each cookie in a header of its own.

@@ -4,7 +4,7 @@ type Schemas = components['schemas'];
 export type { Schemas };
 
 /** Where the page keeps its half of the session; the cookie has the other. */
-const HALF = 'orch-session';
+export const HALF = 'orch-session';
 
 export function half(): string | null {
   return localStorage.getItem(HALF);

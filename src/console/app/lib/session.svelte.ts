@@ -1,4 +1,4 @@
-import { Refused, type Schemas, get, half, keepHalf, message, send } from './api';
+import { HALF, Refused, type Schemas, get, half, keepHalf, message, send } from './api';
 import { forget } from './live.svelte';
 import { finish } from './login';
 import { place } from './place.svelte';
@@ -84,7 +84,10 @@ class Session {
 
   async close(): Promise<void> {
     await send('DELETE', '/v1/login').catch(() => undefined);
-    await send('DELETE', '/v1/session').catch(() => undefined);
+    this.refusal = await send('DELETE', '/v1/session').then(
+      () => undefined,
+      (error) => `Logged out in this browser only; to end the session, revoke its token: ${message(error)}`,
+    );
     keepHalf(undefined);
     forget();
     await this.read();
@@ -92,3 +95,10 @@ class Session {
 }
 
 export const session = new Session();
+
+// Another tab has logged in or out.
+addEventListener('storage', (event) => {
+  if (event.key !== HALF) return;
+  forget();
+  void session.read();
+});

@@ -359,6 +359,11 @@ pub const VERDICT_MS: u64 = 5 * 60 * 1000;
 
 /// API tokens of a cluster.
 pub const API_TOKENS_MAX: usize = 10_000;
+/// How long a session of the console lasts, in milliseconds.
+pub const BROWSER_SESSION_MS: u64 = 30 * 24 * 60 * 60 * 1000;
+/// Logouts from the console that are kept for one token. With more, its sessions that are older than
+/// these end too.
+pub const ENDED_SESSIONS_KEPT: usize = 64;
 /// Join tokens of a cluster.
 pub const JOIN_TOKENS_MAX: usize = 1000;
 /// How long an expired join token is kept, so that a host that uses it is told why it is refused, in

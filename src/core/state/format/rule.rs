@@ -304,5 +304,12 @@ rules! {
         SingleRuns,
         /// A replica is placed on the node with its data also if that is degraded or on probation.
         StartsWithData,
+        /// An imported znode whose owner is a session of its source is ephemeral, also if the session's ID
+        /// has the bits of a TTL.
+        ZkSessionOwners,
+        /// Revoking a token ends its role bindings and its memberships in projects.
+        RevokedRoles,
+        /// The state records the sessions of browsers that have logged out.
+        EndedSessions,
     }
 }

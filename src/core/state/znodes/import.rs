@@ -20,7 +20,7 @@ use super::import_step::{
 };
 use super::node::Znode;
 use super::reconfig::CONFIG;
-use super::session::{Session, imported_password};
+use super::session::Session;
 use super::siblings::{ImportedZnode, InsertError, SiblingBatch};
 use super::tree::ZnodeTree;
 use crate::jute::file::{AclRow, NodeRow, OPEN_ACL_KEY, SessionRow};
@@ -157,17 +157,19 @@ impl ZkImport {
     /// # Errors
     /// The invalid row and the cause; the copy can't be used then.
     pub fn add_rows(&mut self, bytes: &[u8]) -> Result<(), String> {
-        self.add_checked_rows(bytes, path::check_existing)
+        self.apply_rows(bytes, FORMAT)
     }
 
-    fn add_checked_rows(&mut self, bytes: &[u8], check: CheckPath) -> Result<(), String> {
+    fn apply_rows(&mut self, bytes: &[u8], format: u32) -> Result<(), String> {
+        let check =
+            if Rule::ZkEnsembleData.applies_at(format) { path::check_existing } else { path::check };
         let mut reader = Reader::new(bytes);
         let mut siblings = SiblingBatch::default();
         while !reader.rest().is_empty() {
             let kind = reader.take(1).map_err(|error| error.to_string())?;
             let row = reader.rest();
             let added = match kind {
-                [ROW_SESSION] => reader.field().map(|row| self.add_session(row)),
+                [ROW_SESSION] => reader.field().map(|row| self.add_session(row, format)),
                 [ROW_ACL] => reader.field().map(|row| self.add_acl(row)),
                 [ROW_NODE] => match reader.field() {
                     Ok(row) => {
@@ -186,10 +188,9 @@ impl ZkImport {
         siblings.flush(&mut self.tree).map_err(insert_error_message)
     }
 
-    fn add_session(&mut self, row: SessionRow) {
+    fn add_session(&mut self, row: SessionRow, format: u32) {
         let SessionRow { id, timeout } = row;
-        let session = Session { timeout, password: imported_password(id), attachment: 0 };
-        self.tree.sessions.insert(id, session.into());
+        self.tree.sessions.insert(id, Session::imported(id, timeout, format).into());
     }
 
     fn add_acl(&mut self, row: AclRow) {
@@ -243,7 +244,7 @@ impl ZkImport {
             if transaction.header.zxid <= self.tree.zxid {
                 continue;
             }
-            self.tree.replay(&transaction).map_err(unreadable)?;
+            self.tree.replay(&transaction, format).map_err(unreadable)?;
             self.status.transactions += 1;
             let made_at = u64::try_from(transaction.header.time).unwrap_or(0);
             self.status.zxid_at = Timestamp(made_at);
@@ -407,12 +408,7 @@ impl ApplyContext<'_> {
                 if phase != Copying {
                     return wrong_phase();
                 }
-                let check = if Rule::ZkEnsembleData.applies_at(format) {
-                    path::check_existing
-                } else {
-                    path::check
-                };
-                let added = import.add_checked_rows(bytes, check);
+                let added = import.apply_rows(bytes, format);
                 added.map_err(|why| refuse(RejectedCode::Invalid, why))?;
                 import.status.next_chunk += 1;
                 import.status.heard_at = now;

@@ -21,6 +21,8 @@ const SHORT_DATA_BYTES: usize = 128;
 const NUMBERS_MAX: usize = 6 * 10 + 6 * 5 + 1;
 /// The bit in that byte for existing data.
 const HAS_DATA: u8 = 0x80;
+/// The bit for `has_session`, above those of the checksum. Five bytes hold both.
+const HAS_SESSION: u64 = 1 << 32;
 
 /// Data with its own allocation.
 type HeapData = ThinArc<(), u8>;
@@ -39,6 +41,8 @@ pub(super) struct ZnodeFields {
     pub(super) crc: u32,
     /// Whether it has data. Empty data is not the same as none, for clients and for the digest.
     has_data: bool,
+    /// Its owner is a session, although the number has the bits of a TTL.
+    has_session: bool,
 }
 
 impl ZnodeFields {
@@ -59,7 +63,7 @@ impl ZnodeFields {
         };
         put(u64::from(self.children));
         put(u64::from(self.acl));
-        put(u64::from(self.crc));
+        put(u64::from(self.crc) | if self.has_session { HAS_SESSION } else { 0 });
         put(ephemeral_owner.cast_unsigned());
         put(czxid.cast_unsigned());
         put(encode_delta(czxid, mzxid));
@@ -83,7 +87,8 @@ impl ZnodeFields {
         };
         let children = next() as u32;
         let acl = next() as AclId;
-        let crc = next() as u32;
+        let checked = next();
+        let (crc, has_session) = (checked as u32, checked & HAS_SESSION != 0);
         let ephemeral_owner = next().cast_signed();
         let czxid = next().cast_signed();
         let mzxid = decode_delta(czxid, next());
@@ -102,7 +107,7 @@ impl ZnodeFields {
             ephemeral_owner,
             pzxid,
         };
-        Self { stat, acl, children, crc, has_data: has_data(bytes) }
+        Self { stat, acl, children, crc, has_data: has_data(bytes), has_session }
     }
 }
 
@@ -140,7 +145,7 @@ fn decode_delta(base: i64, distance: u64) -> i64 {
 impl Znode {
     /// A znode at `path` without children.
     pub(super) fn new(path: &str, data: Option<&[u8]>, acl: AclId, stat: StatPersisted) -> Self {
-        let numbers = ZnodeFields { stat, acl, children: 0, crc: 0, has_data: false };
+        let numbers = ZnodeFields { stat, acl, children: 0, crc: 0, has_data: false, has_session: false };
         Self::with_data(path, numbers, data)
     }
 
@@ -165,6 +170,11 @@ impl Znode {
     /// The znode with another number of children, which the checksum does not cover.
     pub(super) fn with_children(&self, children: u32) -> Self {
         self.renumbered(&ZnodeFields { children, ..self.numbers() })
+    }
+
+    /// The znode as an ephemeral one, whatever the bits of its owner are.
+    pub(super) fn owned_by_session(&self) -> Self {
+        self.renumbered(&ZnodeFields { has_session: true, ..self.numbers() })
     }
 
     fn renumbered(&self, numbers: &ZnodeFields) -> Self {
@@ -240,7 +250,7 @@ impl Znode {
 
     /// The owner.
     pub fn owner(&self) -> EphemeralOwner {
-        EphemeralOwner::of(self.nth(3).cast_signed())
+        EphemeralOwner::among(self.nth(3).cast_signed(), |_| self.nth(2) & HAS_SESSION != 0)
     }
 
     /// The stat as stored in files.
@@ -251,11 +261,11 @@ impl Znode {
     /// The stat for clients. The stored number only counts created children, the one for clients
     /// created and deleted ones. The owner of containers and znodes with a TTL is hidden.
     pub fn stat(&self) -> Stat {
-        let ZnodeFields { stat, children, .. } = self.numbers();
+        let ZnodeFields { stat, children, has_session, .. } = self.numbers();
         let StatPersisted { czxid, mzxid, ctime, mtime, version, aversion, pzxid, .. } = stat;
         let num_children = i32::try_from(children).unwrap_or(i32::MAX);
         let cversion = stat.cversion.wrapping_mul(2).wrapping_sub(num_children);
-        let ephemeral_owner = match EphemeralOwner::of(stat.ephemeral_owner) {
+        let ephemeral_owner = match EphemeralOwner::among(stat.ephemeral_owner, |_| has_session) {
             EphemeralOwner::Session(session) => session,
             _ => 0,
         };

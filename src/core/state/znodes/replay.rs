@@ -3,7 +3,7 @@
 
 use super::acl::AclId;
 use super::node::Znode;
-use super::session::{Session, imported_password};
+use super::session::Session;
 use super::tree::ZnodeTree;
 use crate::jute::op::{CONTAINER_OWNER, EphemeralOwner};
 use crate::jute::txn::{CreateKind, CreateTxn, Transaction, Txn, TxnHeader};
@@ -14,7 +14,7 @@ impl ZnodeTree {
     ///
     /// # Errors
     /// If a part can't be decoded; the tree may contain the other parts, and can't be used.
-    pub(super) fn replay(&mut self, transaction: &Transaction<'_>) -> Result<(), Error> {
+    pub(super) fn replay(&mut self, transaction: &Transaction<'_>, format: u32) -> Result<(), Error> {
         let header = &transaction.header;
         self.zxid = header.zxid;
         match &transaction.txn {
@@ -27,19 +27,19 @@ impl ZnodeTree {
                 // If one operation has failed, none was applied.
                 if !read.iter().any(|txn| matches!(txn, Txn::Error(_))) {
                     for txn in &read {
-                        self.replay_one(header, txn);
+                        self.replay_one(header, txn, format);
                     }
                 }
                 Ok(())
             }
             txn => {
-                self.replay_one(header, txn);
+                self.replay_one(header, txn, format);
                 Ok(())
             }
         }
     }
 
-    fn replay_one(&mut self, header: &TxnHeader, txn: &Txn<'_>) {
+    fn replay_one(&mut self, header: &TxnHeader, txn: &Txn<'_>, format: u32) {
         let zxid = header.zxid;
         match txn {
             Txn::Create(create) => self.replay_create(header, create),
@@ -57,9 +57,7 @@ impl ZnodeTree {
             }
             Txn::CreateSession(timeout) => {
                 let id = header.client_id;
-                let password = imported_password(id);
-                let timeout = *timeout;
-                self.sessions.insert(id, Session { timeout, password, attachment: 0 }.into());
+                self.sessions.insert(id, Session::imported(id, *timeout, format).into());
             }
             Txn::CloseSession(paths) => {
                 for path in paths.iter().flatten() {
@@ -84,6 +82,7 @@ impl ZnodeTree {
             // The snapshot already contained it, possibly with an ACL that is missing there.
             let version = node.persisted().aversion;
             self.set_acl(create.path, acl, version);
+            self.assign_to_session(create.path);
         } else {
             let owner = match create.kind {
                 CreateKind::Persistent => 0,

@@ -249,7 +249,7 @@ impl ApplyContext<'_> {
         tree.last_session = id;
         tree.zxid += 1;
         let password = password.unwrap_or_else(|| imported_password(id));
-        tree.sessions.insert(id, Session { timeout, password, attachment }.into());
+        tree.sessions.insert(id, Session { timeout, password, attachment, is_like_ttl: false }.into());
         ConnectReply { protocol_version: 0, timeout, session_id: id, password, read_only: None }
     }
 
@@ -268,8 +268,9 @@ impl ApplyContext<'_> {
         match tree.sessions.get_mut(&id) {
             Some(session) if session.password == password => {
                 let password = session.password;
+                let is_like_ttl = session.is_like_ttl;
                 let was_waiting = session.is_waiting();
-                *session = Session { timeout, password, attachment }.into();
+                *session = Session { timeout, password, attachment, is_like_ttl }.into();
                 if was_waiting {
                     tree.count_reconnected();
                 }

@@ -2,6 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::jute::op::EphemeralOwner;
+use crate::state::format::Rule;
+
 /// A client's session, which survives a lost connection until it times out.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Session {
@@ -12,9 +15,19 @@ pub struct Session {
     /// The connection, which changes with every reconnect, so that requests in flight on an earlier
     /// one are refused. 0: imported from an ensemble, and not connected to orch yet.
     pub attachment: u64,
+    /// Its ID has the bits of a TTL, so only this record shows that its znodes are ephemeral.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_like_ttl: bool,
 }
 
 impl Session {
+    /// A session of an ensemble, in a cluster of this format.
+    pub(super) fn imported(id: i64, timeout: i32, format: u32) -> Self {
+        let is_like_ttl = Rule::ZkSessionOwners.applies_at(format)
+            && matches!(EphemeralOwner::of(id), EphemeralOwner::Ttl(_));
+        Self { timeout, password: imported_password(id), attachment: 0, is_like_ttl }
+    }
+
     /// Whether it was imported, and its client has not reconnected yet.
     pub fn is_waiting(&self) -> bool {
         self.attachment == 0

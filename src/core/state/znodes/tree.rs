@@ -410,6 +410,7 @@ impl ZnodeTree {
 
     /// Like [`ZnodeTree::insert`], without watches and quotas: for imports.
     pub(super) fn insert_as_is(&mut self, path: Arc<str>, node: Znode) {
+        let node = self.as_ephemeral(&node).unwrap_or(node);
         self.index_node(&path, &node);
         self.acls.retain(node.acl(), 1);
         self.count_children(&path, |children| children + 1);
@@ -437,14 +438,17 @@ impl ZnodeTree {
     /// The one that can't be inserted; the tree can't be used then.
     pub(super) fn insert_siblings(
         &mut self,
-        nodes: Vec<(PathKey, Znode)>,
+        mut nodes: Vec<(PathKey, Znode)>,
     ) -> Result<(), InsertError> {
         let Some((PathKey(first), _)) = nodes.first() else { return Ok(()) };
         let more = u32::try_from(nodes.len()).unwrap_or(u32::MAX);
         if !self.count_children(first, |children| children.saturating_add(more)) {
             return Err(InsertError::Orphan(first.clone()));
         }
-        for (PathKey(path), node) in &nodes {
+        for (PathKey(path), node) in &mut nodes {
+            if let Some(ephemeral) = self.as_ephemeral(node) {
+                *node = ephemeral;
+            }
             self.index_node(path, node);
         }
         for alike in nodes.chunk_by(|(_, a), (_, b)| a.acl() == b.acl()) {
@@ -452,6 +456,23 @@ impl ZnodeTree {
         }
         let twice = self.nodes.extend_sorted(nodes);
         twice.map_or(Ok(()), |PathKey(path)| Err(InsertError::Duplicate(path)))
+    }
+
+    /// A znode that seems to have a TTL as an ephemeral one, if its owner is a session.
+    fn as_ephemeral(&self, node: &Znode) -> Option<Znode> {
+        let EphemeralOwner::Ttl(_) = node.owner() else { return None };
+        let session = self.sessions.get(&node.persisted().ephemeral_owner)?;
+        session.is_like_ttl.then(|| node.owned_by_session())
+    }
+
+    /// Corrects a znode that a snapshot of ZooKeeper has without its session, which began while the
+    /// snapshot was written.
+    pub(super) fn assign_to_session(&mut self, path: &str) {
+        let Some(node) = self.get(path).and_then(|node| self.as_ephemeral(node)) else { return };
+        if let Some(path) = self.expirable.remove(path) {
+            self.ephemerals.insert((node.persisted().ephemeral_owner, path.clone()));
+            self.nodes.insert(PathKey(path), node);
+        }
     }
 
     /// Adds a znode to the counts and indexes.

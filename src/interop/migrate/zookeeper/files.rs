@@ -207,6 +207,10 @@ impl DataDirSource {
     /// The logs are unreadable.
     pub fn missing(&self, copied: &CopySummary) -> Result<Option<String>, FilesError> {
         let CopySummary { zxid, exact_from, transactions, .. } = copied;
+        // The name of a snapshot is that of an applied transaction, also if the file is damaged. The
+        // beginning of an epoch is none.
+        let mut named = self.directory.snapshots().iter().rev();
+        let later = named.find(|file| file.zxid > *zxid.max(exact_from) && !begins_epoch(file.zxid));
         Ok(if self.lacks_logs() {
             Some(format!(
                 "there are no transaction logs (log.*): writes after {zxid:#x} are missing"
@@ -215,6 +219,13 @@ impl DataDirSource {
             Some(format!(
                 "all transaction logs (log.*) end before the snapshot of {zxid:#x}: later writes \
                  are missing; use --log-dir for the directory of the newest logs"
+            ))
+        } else if let Some(later) = later {
+            Some(format!(
+                "the logs end at {zxid:#x}, but the name of {} shows that there were writes up to \
+                 {:#x}; copy the newest logs (log.*) too, or use --log-dir for their directory",
+                later.path.display(),
+                later.zxid
             ))
         } else if zxid < exact_from {
             Some(format!(
@@ -458,6 +469,17 @@ mod tests {
             std::fs::rename(at(from), at(to)).unwrap();
             let files = DataDirSource::open(directory.path(), None).unwrap();
             assert_eq!(files.logs_are_old().unwrap(), are_old, "{to}");
+        }
+    }
+
+    #[test]
+    fn the_name_of_a_damaged_snapshot_shows_that_writes_are_missing() {
+        for (named, is_missing) in [(FIRST + 5, false), (FIRST + 6, true), (2 * FIRST, false)] {
+            let directory = directory(5);
+            std::fs::write(directory.path().join(snapshot_name(named)), "cut off").unwrap();
+            let (_, copied) = read_chunks(directory.path(), 0);
+            let missing = DataDirSource::open(directory.path(), None).unwrap().missing(&copied);
+            assert_eq!(missing.unwrap().is_some(), is_missing, "{named:#x}");
         }
     }
 

@@ -73,17 +73,6 @@ fn topic_row(
                 one.dead()
             ));
         }
-        // Earlier releases stored this default for push consumers too.
-        if one.spec.metadata.contains_key(DELIVER_SUBJECT)
-            && one.spec.max_deliver == SubscriptionSpec::default().max_deliver
-            && one.redelivered() + one.dead() > 0
-        {
-            warnings.push(format!(
-                "push consumer {} makes a dead letter after 5 deliveries, also of a message that \
-                 waits in a worker's buffer; set its max_deliver to -1",
-                one.id
-            ));
-        }
         if spec.retention == TopicRetention::WorkQueue
             && one.spec.is_jetstream
             && topic
@@ -254,22 +243,4 @@ mod tests {
         }
     }
 
-    #[test]
-    fn a_push_consumer_that_repeats_messages_with_a_limit_of_five_has_a_warning() {
-        let nack = Settlement::Nack { delay: Millis(0), reason: String::new() };
-        for (is_push, max_deliver, answer, expected) in [
-            (true, Some(5), nack.clone(), true),
-            (true, Some(5), Settlement::Ack, false),
-            (true, None, nack.clone(), false),
-            (false, Some(5), nack, false),
-        ] {
-            let mut spec = SubscriptionSpec { max_deliver, ..SubscriptionSpec::default() };
-            if is_push {
-                spec.metadata.insert(DELIVER_SUBJECT.to_owned(), "inbox".to_owned());
-            }
-            let create = put(topic(), TopicSpec::named("orders"));
-            let changes = [create, subscribe("worker", spec), deliver(answer)];
-            assert_eq!(has_warning(&changes, "shop", "max_deliver to -1"), expected, "{changes:?}");
-        }
-    }
 }

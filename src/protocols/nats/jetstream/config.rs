@@ -226,11 +226,7 @@ pub(super) fn read_consumer(
     let backoff = fields.take::<Vec<u64>>("backoff")?.unwrap_or_default();
     let ack_policy = fields.choice("ack_policy", &["none", "explicit", "all"])?;
     let delivery = read_delivery(&mut fields)?;
-    let mut default = SubscriptionSpec::default();
-    if delivery.contains_key(DELIVER_SUBJECT) {
-        // A pushed message also times out while it waits in the buffer of a busy client.
-        default.max_deliver = None;
-    }
+    let default = SubscriptionSpec::default();
     let mut spec = SubscriptionSpec {
         filters: filters
             .iter()
@@ -242,7 +238,6 @@ pub(super) fn read_consumer(
         backoff: backoff.into_iter().map(from_nanos).collect(),
         max_deliver: fields
             .limit("max_deliver")?
-            .or(default.max_deliver)
             .filter(|max| *max != u32::MAX),
         max_ack_pending: fields.limit("max_ack_pending")?.unwrap_or(default.max_ack_pending),
         idle_timeout: fields.duration("inactive_threshold")?,

@@ -156,20 +156,20 @@ pub const RULES: &[BuiltinRule] = {
             Remote(RemoteCheck::ImageCopies),
             "a pushed image has fewer copies than it should",
         ),
-        warning("BackupFailed", 0, State(backups::failed), "the last run of a backup has failed"),
+        page("BackupFailed", 0, State(backups::failed), "the last run of a backup has failed"),
         warning(
             "BackupLate",
             0,
             State(backups::late),
             "a backup has had no successful run since its time",
         ),
-        warning(
+        page(
             "BackupSuspended",
             0,
             State(backups::suspended),
             "the author of a project's backup has lost the token or a permission",
         ),
-        warning(
+        page(
             "BackupDataLost",
             0,
             State(backups::data_lost),

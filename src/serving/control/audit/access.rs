@@ -36,7 +36,9 @@ impl AuditDetails for AccessChange {
     fn audit_details(&self) -> Value {
         match self {
             Self::CreateToken { token: new, .. } => token_details(new),
-            Self::RevokeToken { name } => json!({ "token": name }),
+            Self::RevokeToken { name } | Self::EndSession { token: name, .. } => {
+                json!({ "token": name })
+            }
             Self::CreateJoinToken { token, rotate } => json!({
                 "role": token.role,
                 "uses": token.uses_left,
