@@ -48,6 +48,11 @@ fn main() -> ExitCode {
     {
         return ExitCode::from(u8::from(orch::agent::pause_guard::run(request).is_none()));
     }
+    if let [_, command, dir] = &words[..]
+        && command == orch::agent::dns_stand_in::COMMAND
+    {
+        return ExitCode::from(u8::from(orch::agent::dns_stand_in::run(Path::new(dir)).is_err()));
+    }
     if std::process::id() == 1
         && words.get(1).is_some_and(|command| command == "agent")
         && let Some(code) = orch::agent::process::init(&words)

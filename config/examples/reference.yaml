@@ -209,7 +209,7 @@ restart:                       # when a task exits; or one of: no, always, on-fa
   condition: any               # on-failure: a task that exits with code 0 is complete [any]
 
 reschedule:                    # when restart attempts on the node are used up
-  attempts: 50                 # new placements before it gives up, or unlimited [50]
+  attempts: 50                 # new placements before it gives up, or unlimited [unlimited]
   within: 24h                  # time window in which they are counted [24h]
   delay: 5s..5m                # before each, doubling [5s..5m]
   factor: 2                    # by how much the delay grows each time [2]

@@ -62,7 +62,9 @@ class Migration:
         expect_equal("the exit code of `cutover` before the ports are closed", command.poll(), None)
         self.zookeeper.close_client_ports(log_file(log).read_text())
         printed, _ = command.communicate(timeout=DEADLINE)
-        expect_equal("the exit code of `cutover`", command.returncode, 0)
+        clients = json.loads(printed)["clients"] if "json" in flags else {}
+        is_missing = clients.get("waiting", 0) + clients.get("expired", 0) > 0
+        expect_equal("the exit code of `cutover`", command.returncode, int(is_missing))
         self.zookeeper.stop()
         return printed
 

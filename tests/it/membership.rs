@@ -257,3 +257,32 @@ fn at_least(now: usize, wanted: usize) -> Result<(), String> {
 fn tail(log: &str) -> String {
     log.lines().rev().take(5).collect::<Vec<_>>().join("\n")
 }
+
+#[test]
+fn an_emptied_first_server_founds_a_second_cluster_only_on_purpose() {
+    let mut cluster = Cluster::start(2);
+    cluster.http("s1").send("PUT", "/v1/variables/v", &[], b"old".to_vec()).unwrap().ok();
+    let file = cluster.member("s1").data_dir.with_extension("peers");
+    let peer = cluster.member("s2").address.port(7401).to_string();
+    wait_until("s1 to record its peer", LONG, || {
+        let text = std::fs::read_to_string(&file).map_err(|error| error.to_string())?;
+        if text.trim() == peer { Ok(()) } else { Err(text) }
+    });
+    cluster.kill("s2");
+    cluster.wipe("s1");
+    // The log that its first start has made is no cluster yet.
+    for starts in 1..=2 {
+        cluster.spawn("s1");
+        wait_until("s1 to name the file", LONG, || {
+            let log = cluster.log("s1");
+            let count = log.matches(&format!("delete {}", file.display())).count();
+            if count == starts { Ok(()) } else { Err(log) }
+        });
+        let ready = cluster.http("s1").timeout(Duration::from_secs(2)).try_get("/readyz");
+        assert!(!ready.is_ok_and(|reply| reply.status == 200));
+        cluster.kill("s1");
+    }
+    std::fs::remove_file(&file).unwrap();
+    cluster.start_member("s1");
+    assert_eq!(cluster.http("s1").get("/v1/variables/v").status, 404);
+}

@@ -75,13 +75,13 @@ fn a_branch_runs_within_its_template_until_it_is_deleted() {
     orch(&format!("{put} --preview-schedules")).ok();
     until("/previews/0/state", "synced");
     assert!(has_schedule(project));
-    orch(&put).ok();
+    orch("source put shop/git --preview-schedules=false").ok();
     wait_until("the schedule is removed", SHORT, || {
         if has_schedule(project) { Err(String::new()) } else { Ok(()) }
     });
     cluster.put_secret(&["own", "-p", project], "by-hand").ok();
     cluster.put_secret(&["kept", "-p", project], "for-previews").ok();
-    orch(&put.replace(" --preview-secrets", "")).ok();
+    orch("source put shop/git --preview-secrets=false").ok();
     until("/previews/0/message", "login");
     let secrets = orch(&format!("secret ls -p {project}")).ok().stdout;
     assert_eq!(["own", "kept", "login"].map(|name| secrets.contains(name)), [true, true, false]);

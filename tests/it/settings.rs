@@ -203,3 +203,24 @@ fn the_client_needs_no_ca_certificates_for_http() {
     let output = orch_with(&nowhere, &["--addr", &nobody, "ps"], b"");
     output.code(1).says(&[&nobody]);
 }
+
+#[test]
+fn a_check_reads_the_files_that_the_settings_name() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: &str| directory.path().join(name).display().to_string();
+    let [file, data, missing, bad, huge] =
+        ["server.toml", "data", "missing", "bad", "huge"].map(path);
+    std::fs::write(&bad, "no certificate").unwrap();
+    std::fs::File::create(&huge).unwrap().set_len(1 << 30).unwrap();
+    let check = |settings: &str| {
+        std::fs::write(&file, format!("[server]\ndata_dir = '{data}'\n{settings}\n")).unwrap();
+        orch(&["config", "check", "--config", &file])
+    };
+    check("").ok();
+    check(&format!("tls_cert = '{missing}'\ntls_key = '{bad}'"))
+        .code(2)
+        .says(&["--tls-cert", &missing]);
+    check(&format!("acme = true\nacme_ca = '{bad}'")).code(2).says(&[&bad, "no valid certificate"]);
+    check(&format!("passphrase_file = '{huge}'")).code(2).says(&[&huge, "has more than"]);
+    assert!(!Path::new(&data).exists());
+}

@@ -69,7 +69,8 @@ run_agent() {
   flags+=(--name "$1" --data-dir "$HOSTS_DIR/$1" --join "$(all_servers 7401)" --cpu 8)
   [ $scheme = https ] || flags+=(--insecure)
   if [ -n "${hosts[$1]:-}" ]; then
-    spawn "$1" agent "$2" agent "${flags[@]}" --address "${host_addresses[$1]}" --volume-root "$HOSTS_DIR/targets"
+    spawn "$1" agent "$2" agent "${flags[@]}" --address "${host_addresses[$1]}" \
+      --volume-root "$HOSTS_DIR/targets" --volume-root /srv
   else
     "$2" agent "${flags[@]}" --address "$SERVER" --runtime process >>"$1-agent.log" 2>&1 &
   fi

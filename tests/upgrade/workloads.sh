@@ -261,6 +261,88 @@ check_source() {
   eventually matches ".*synced.*$(git -C repository rev-parse --short HEAD).*" orch source ls
 }
 
+# --- files that a new default concerns, which must replace no replica and repeat no work ---
+
+# write_defaults PROJECT : into a directory of that name. Add a job here for each new default.
+write_defaults() {
+  local keys=('replicas: 1' "${IMAGE[@]}")
+  mkdir "$1"
+  printf '%s\n' "job: $1-migrate" 'command: [/bin/true]' >"$1/migration.yaml"
+  {
+    service "$1-data" 'exec sleep 10000' "${keys[@]}" "volumes: ['/srv/$1:/data']" \
+      "depends_on: { $1-migrate: completed }"
+    service "$1-admin" 'exec httpd -f -p 8080' "${keys[@]}" 'ports: { http: 8080 }' \
+      "expose: { http: { host: $1.example, auth: { basic: { secret: admins } } } }"
+    printf '%s\n' --- "job: $1-flow" 'trigger: { webhook: true }' 'steps: { piped: { run: "false | cat" } }'
+  } >"$1/jobs.yaml"
+  cat >"$1/compose.yaml" <<END
+name: $1
+services:
+  $1-checked:
+    { image: busybox:1, pull_policy: never, stop_signal: SIGKILL, command: sleep 10000,
+      healthcheck: { test: [CMD, "true"], interval: 2s } }
+END
+}
+
+# within PROJECT COMMAND…
+within() { ORCH_PROJECT=$1 "${@:2}"; }
+
+# defaults_work PROJECT : its allocations, containers and runs.
+defaults_work() {
+  within "$1" orch ps --all -o json | jq -ce 'sort_by(.id)[] | {id, state, restarts}' || return
+  within "$1" orch runs ls -o json | jq -e length || return
+  for node in n1 n2; do at $node docker ps --quiet --no-trunc --filter "name=^orch-$1-" | sort; done
+}
+
+has_first_work() { defaults_work "$1" | diff "$1.work" -; }
+
+# A finished batch job that is submitted by hand runs again, so only the source repeats the migration's file.
+run_defaults() { within manual "$1" run manual/jobs.yaml && within manual "$1" run manual/compose.yaml; }
+
+push_defaults() {
+  git -C synced -c user.name=test -c user.email=test@example.com commit --quiet --allow-empty -m "Round $round"
+  git -C synced push --quiet ../repository HEAD:refs/heads/defaults
+}
+
+expect_defaults_synced() {
+  eventually within synced orch source sync defaults
+  eventually matches ".* $(git -C synced rev-parse --short HEAD)[0-9a-f]* +synced .*" within synced orch source ls
+}
+
+start_defaults() {
+  local project
+  # Paths below /tmp are no application's data.
+  for node in n1 n2; do expect at $node sh -ec 'mount -t tmpfs srv /srv; mkdir /srv/manual /srv/synced'; done
+  echo 'ann:$2y$05$c4WoMPo3SXsafkva.HHa6uXQZWr7oboPiC2bT/r7q1BB8I2s0BRqC' >admins
+  for project in manual synced; do
+    write_defaults $project
+    expect orch project create $project
+    expect within $project orch secret put admins admins
+  done
+  expect within manual orch run manual/migration.yaml
+  expect run_defaults orch
+  git init --quiet --initial-branch main synced
+  git -C synced add .
+  push_defaults
+  expect within synced orch source put defaults --git "http://$SERVER:8000/shop.git" --ref defaults --detach
+  expect within synced orch role bind admin source:defaults -p synced
+  expect_defaults_synced
+  for project in manual synced; do
+    expect within $project orch runs start $project-flow
+    defaults_work $project >$project.work
+    expect matches 3 grep -cE '^[0-9a-f]{64}$' $project.work
+  done
+}
+
+check_defaults() {
+  local project
+  eventually run_defaults orch
+  eventually run_defaults new_orch
+  push_defaults
+  expect_defaults_synced
+  for project in manual synced; do eventually has_first_work $project; done
+}
+
 # --- alerts: one on a series of an agent, and one that ends when a job is scaled ---
 
 start_alerts() {

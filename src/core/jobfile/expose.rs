@@ -7,7 +7,7 @@ use std::str::FromStr;
 
 use crate::keys;
 use crate::limits::{EXPOSED_NAMES_MAX, EXPOSED_NUMBER_MAX, JOB_DELAY_MS_MAX};
-use crate::model::expose::{Balance, ExposeSpec, HOST_ROUTED_PORTS, Mode, RouteKey, ServicePort};
+use crate::model::expose::{AuthTransport, Balance, ExposeSpec, HOST_ROUTED_PORTS, Mode, RouteKey, ServicePort};
 use crate::model::job::{JobKind, Protocol, TaskSpec};
 use crate::model::name::PortName;
 use crate::model::time::Millis;
@@ -153,6 +153,12 @@ fn read_exposed_port(
     let mut truth = |key| fields.get(key).and_then(|item| item.boolean(report)) == Some(true);
     exposed.sticky = truth("sticky");
     exposed.redirect_to_https = truth("redirect_to_https");
+    if !exposed.redirect_to_https
+        && fields.get("redirect_to_https").is_some()
+        && fields.get("auth").is_some()
+    {
+        exposed.auth_transport = Some(AuthTransport::Any);
+    }
     if exposed.redirect_to_https
         && mode == Mode::Http
         && !exposed.is_routed_by_name()

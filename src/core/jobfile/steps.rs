@@ -95,6 +95,7 @@ pub(super) fn plain(
         timeout,
         concurrency: None,
         action: StepAction::Task(Box::new(TaskStep {
+        pipefail: false,
             spec: context.job(vec![task]).into(),
             run: None,
             resources: BTreeMap::new(),
@@ -454,6 +455,7 @@ fn run_task(
     let mut spec = context.job(crate::step_options::tasks(task, fields, report));
     spec.placement = placement.unwrap_or(spec.placement);
     Some(TaskStep {
+        pipefail: false,
         cache: crate::cache::read(fields, &spec.tasks, report),
         spec: spec.into(),
         run: script,

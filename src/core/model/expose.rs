@@ -38,6 +38,9 @@ pub struct ExposeSpec {
     /// Whether requests without TLS are redirected to `https:` (HTTP).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub redirect_to_https: bool,
+    /// How a route with `auth` is asked for, unless it has `redirect_to_https`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub auth_transport: Option<AuthTransport>,
     /// The priority of the routes (HTTP): among the services that match a request, a higher
     /// priority wins, then a longer path.
     #[serde(default, skip_serializing_if = "is_zero")]
@@ -79,6 +82,16 @@ fn is_zero(number: &u32) -> bool {
     *number == 0
 }
 
+/// How the credentials of a route with `auth` travel.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AuthTransport {
+    /// Requests without TLS are redirected: the default, which admission sets.
+    Https,
+    /// The file has `redirect_to_https: false`.
+    Any,
+}
+
 impl ExposeSpec {
     /// The default of `timeout`: one minute.
     pub const fn timeout_default() -> Millis {
@@ -100,6 +113,7 @@ impl ExposeSpec {
             balance: Balance::default(),
             sticky: false,
             redirect_to_https: false,
+            auth_transport: None,
             priority: 0,
             groups: Vec::new(),
             timeout: Self::timeout_default(),
@@ -111,6 +125,13 @@ impl ExposeSpec {
             standby: None,
             rules: RouteRules::default(),
         }
+    }
+
+    /// Whether it takes credentials without TLS, although its file does not say so.
+    pub fn asks_in_clear_text(&self) -> bool {
+        self.rules.auth.is_some()
+            && self.auth_transport.is_none()
+            && (!self.redirect_to_https || self.port.is_some())
     }
 
     /// Whether it is routed by host name or path, on ports 80 and 443.

@@ -48,6 +48,16 @@ impl HealthCheck {
     /// The name of the host among the headers.
     pub const HOST: &str = "Host";
 
+    /// The check as Compose means it: after `retries`, the task is unhealthy, and keeps running.
+    /// With `unhealthy_after`, its file has said when the task is restarted.
+    #[must_use]
+    pub fn as_in_compose(self) -> Self {
+        match self.unhealthy_after {
+            Some(_) => self,
+            None => Self { unhealthy_after: Some(self.retries), retries: Self::UNLIMITED, ..self },
+        }
+    }
+
     /// The host name that the job sets for it.
     pub fn host(&self) -> Option<&str> {
         self.headers.get(Self::HOST).map(String::as_str)

@@ -37,6 +37,9 @@ pub struct PreviewSpec {
     /// Whether previews get the secrets of the template.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub secrets: bool,
+    /// Whether `like` is the source's own project because a caller has named that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub own_variables: bool,
 }
 
 /// The origin of a preview. It marks the preview's source, and with it the project that may be
@@ -62,6 +65,12 @@ pub struct PreviewBranch {
 }
 
 impl PreviewSpec {
+    /// The template that a caller has named for a source of this project. Only such a template gives
+    /// previews its variables.
+    pub fn named_template(&self, own: &ProjectName) -> Option<&ProjectName> {
+        (self.own_variables || self.like != *own).then_some(&self.like)
+    }
+
     /// How the settings of a preview differ from those of a template with this maximum.
     pub fn settings(&self, template: &Quota, description: String) -> SettingsPatch {
         let lower = DEFAULT_QUOTA.map(|(of, max)| (of, max.min(template.get(of).unwrap_or(max))));

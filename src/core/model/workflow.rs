@@ -460,6 +460,9 @@ pub struct TaskStep {
     /// The script for `/bin/sh -e`, instead of the task's command.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<String>,
+    /// Whether the script has a pipe, which fails with any of its parts. Set by admission.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub pipefail: bool,
     /// The keys of `resources` that have expressions; `spec` has their smallest values.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub resources: BTreeMap<String, String>,

@@ -26,6 +26,7 @@ mod batch;
 mod check_hosts;
 mod checks;
 mod companions;
+mod defaults;
 mod dependencies;
 mod deployments;
 mod fleet_view;

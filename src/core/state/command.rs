@@ -123,6 +123,10 @@ impl Request {
             Command::ChangeRuns(change) => {
                 codec::to_bytes(&Command::ChangeRuns(Box::new(change.without_time())))?
             }
+            // And against the revision that its first attempt has made.
+            Command::ChangeSource(change) => {
+                codec::to_bytes(&change.action.clone().on(&change.id))?
+            }
             _ => codec::to_bytes(&command)?,
         };
         let fingerprint = xxh3_64(&bytes);

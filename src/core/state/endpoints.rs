@@ -1,13 +1,16 @@
 //! Endpoints: the ready replicas of a job, which receive traffic.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::{Job, JobVersion, State};
-use crate::model::allocation::Allocation;
+use crate::model::allocation::{AllocStatus, Allocation, Desired, TaskPhase};
 use crate::model::deployment::DeploymentStatus;
 use crate::model::job::UpdateStrategy;
 use crate::model::name::JobId;
-use crate::model::node::NodeState;
+use crate::model::node::{Node, NodeState};
+use crate::model::project::ProjectState;
+use crate::model::time::Timestamp;
 
 impl State {
     /// The replicas that receive traffic, by number: ready, not stopping, on a connected node. Of a
@@ -28,6 +31,82 @@ impl State {
             .collect();
         ready.sort_by_key(|alloc| (alloc.index, alloc.id));
         ready.into_iter()
+    }
+
+    /// The replicas that received traffic until their nodes were lost, and that nothing has stopped
+    /// or replaced since, by number. If only an agent has stopped, they still answer.
+    pub fn lost_endpoints(&self, id: &JobId, job: &Job) -> Vec<&Arc<Allocation>> {
+        let project = self.projects.get(&id.project);
+        if !job.active() || project.is_some_and(|it| it.state == ProjectState::Paused) {
+            return Vec::new();
+        }
+        let standby = self.blue_green_sets(job).and_then(|sets| sets.standby);
+        let ended = || self.leaving_of(id).filter(|alloc| alloc.ended());
+        let all = || {
+            self.live_of(id).chain(ended()).filter(|alloc| {
+                alloc.was_ready()
+                    && !standby.is_some_and(|set| job.runs_alike(set, alloc.version))
+                    && !self.was_never_promoted(job, alloc)
+            })
+        };
+        let mut lost: Vec<_> =
+            all().filter_map(|alloc| Some((alloc, self.ready_until_lost(job, alloc)?))).collect();
+        if lost.is_empty() {
+            return Vec::new();
+        }
+        let mut by_number = BTreeMap::<_, Vec<_>>::new();
+        all().for_each(|alloc| by_number.entry(alloc.index).or_default().push(alloc));
+        // Clients must not alternate between a replica and its replacement, whose data differs.
+        lost.retain(|(alloc, since)| {
+            let mut others = by_number.get(&alloc.index).into_iter().flatten();
+            !others.any(|other| other.id > alloc.id && other.ready_since > *since)
+        });
+        let names: BTreeSet<_> = lost.iter().map(|(alloc, _)| &alloc.node).collect();
+        let nodes = names.into_iter().filter_map(|name| self.node(name));
+        let trusted: BTreeSet<_> =
+            nodes.filter(|node| self.keeps_its_ports(node)).map(|node| &node.name).collect();
+        lost.retain(|(alloc, _)| trusted.contains(&alloc.node));
+        lost.sort_by_key(|(alloc, _)| (alloc.index, alloc.id));
+        lost.into_iter().map(|(alloc, _)| alloc).collect()
+    }
+
+    /// When the node of an allocation was lost, if it was ready until then and should still run.
+    fn ready_until_lost(&self, job: &Job, alloc: &Allocation) -> Option<Timestamp> {
+        let node = self.node(&alloc.node)?;
+        let was_ready = match (node.state, alloc.status) {
+            (NodeState::Lost, AllocStatus::Running) => alloc.ready,
+            // After an earlier loss, its ports may have been given to another job.
+            (NodeState::Lost, AllocStatus::Lost) => {
+                alloc.ready_since == alloc.changed_at && alloc.changed_at >= node.state_since
+            }
+            // Its node has returned, and has yet to report. The last notes are loss and return.
+            (NodeState::Ready, AllocStatus::Pending) => {
+                alloc.notes.iter().rev().nth(1).is_some_and(|loss| loss.at == alloc.ready_since)
+            }
+            _ => false,
+        };
+        let has_exited = || {
+            !alloc.tasks.is_empty() && alloc.tasks.values().all(|it| it.phase == TaskPhase::Ended)
+        };
+        let should_run = || {
+            alloc.desired == Desired::Run
+                && job.version(alloc.version).is_some()
+                && self.is_still_needed(alloc)
+                && self.has_its_copies(alloc)
+        };
+        let since =
+            if node.state == NodeState::Lost { node.state_since } else { alloc.ready_since };
+        (was_ready && !has_exited() && should_run()).then_some(since)
+    }
+
+    /// False if a lost node was revoked, or another node has had its address since.
+    fn keeps_its_ports(&self, node: &Node) -> bool {
+        let took_over = |other: &Node| {
+            (other.state == NodeState::Ready || other.state_since > node.state_since)
+                && other.advertised_address() == node.advertised_address()
+        };
+        node.state == NodeState::Ready
+            || !(self.is_node_revoked(&node.name) || self.nodes().any(|other| took_over(other)))
     }
 
     /// The number of a job's allocations that [serve](Self::serves).

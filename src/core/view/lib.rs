@@ -65,6 +65,7 @@ pub mod secret;
 pub mod server;
 pub mod snapshot;
 pub mod source;
+pub mod source_patch;
 pub mod standing_order;
 pub mod strict;
 pub mod time;

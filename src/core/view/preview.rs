@@ -3,7 +3,9 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::source_patch::exact_duration;
 use super::time::Time;
+use crate::model::name::ProjectName;
 use crate::model::preview::PreviewSpec;
 use crate::source::SourceRowState;
 
@@ -15,8 +17,9 @@ use crate::source::SourceRowState;
 pub struct PreviewSettings {
     /// The pattern for the names of the branches that get a preview. `*` matches any text.
     pub branches: String,
-    /// The template project, whose settings are copied to the project of each preview [default: the
-    /// project of the source].
+    /// The template project, whose settings, policies and variables are copied to the project of
+    /// each preview. Without it, a preview gets the settings and policies of the source's project,
+    /// but none of its variables.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub like: Option<String>,
     /// The quota of each preview's project [default: cpu=2,memory=4Gi,replicas=20,jobs=20]. Each of
@@ -70,13 +73,14 @@ pub struct PreviewRow {
     pub expires_at: Option<Time>,
 }
 
-impl From<&PreviewSpec> for PreviewSettings {
-    fn from(spec: &PreviewSpec) -> Self {
+impl PreviewSettings {
+    /// The settings of a source in the project `own`.
+    pub fn new(spec: &PreviewSpec, own: &ProjectName) -> Self {
         Self {
             branches: spec.branches.clone(),
-            like: Some(spec.like.to_string()),
+            like: spec.named_template(own).map(ToString::to_string),
             max: (!spec.max.is_empty()).then(|| spec.max.to_string()),
-            lifetime: Some(spec.lifetime.to_string()),
+            lifetime: Some(exact_duration(spec.lifetime)),
             limit: Some(spec.limit),
             domain: Some(spec.domain.clone()),
             schedules: spec.schedules,

@@ -37,4 +37,12 @@ pub struct RouteRow {
     /// The problems that keep proxies from serving the route. For example, a proxy can't open the
     /// route's port.
     pub problems: Vec<String>,
+    /// Whether the route has `auth` and takes credentials without TLS, although its job file does
+    /// not have `redirect_to_https: false`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub asks_in_clear_text: bool,
 }
+
+/// The problem of a route with `asks_in_clear_text`.
+pub const CLEAR_TEXT_PROBLEM: &str = "auth takes passwords in clear text; set redirect_to_https: \
+    true on a route without a service port, or accept that with false";

@@ -9,9 +9,8 @@ use super::time::Time;
 use crate::model::source::{ItemKey, SourceCommit, SyncProblem, SyncState};
 use crate::open_enum::open_enum;
 
-/// The settings of a source, in a request or a response. A source is a Git repository whose job
-/// files orch applies to a project (GitOps). Applying a commit is called a sync. An omitted setting
-/// gets its default.
+/// The settings of a source. A source is a Git repository whose job files orch applies to a project
+/// (GitOps). Applying a commit is called a sync. An omitted setting has its default.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct PutSource {
     /// The URL of the repository: HTTPS, HTTP or SSH, without a password.
@@ -242,6 +241,10 @@ pub struct SourceStatus {
     pub row: SourceRow,
     /// The source's settings.
     pub settings: PutSource,
+    /// A number that changes with the source's settings. To change the settings only if nobody else
+    /// has changed them since, send this number as `if_revision`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<u64>,
     /// The caller that last wrote the source's settings. The source never has more permissions than
     /// this caller had.
     pub put_by: String,

@@ -387,8 +387,8 @@ pub struct SaveVolume {
     /// both.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub process: bool,
-    /// By default, the tasks that use the volume are paused while its files are read. If true, they
-    /// keep running.
+    /// By default, the tasks that use the volume are paused while their last changes are copied.
+    /// If true, they keep running.
     #[serde(default)]
     pub live: bool,
 }

@@ -36,7 +36,7 @@ use super::service_dns::ServiceDns;
 use super::store::AgentStore;
 use super::usage::UsageMeter;
 use super::volume_check::MountEntry;
-use super::{facts, recovery, service_dns};
+use super::{dns_stand_in, facts, recovery, service_dns};
 use crate::env::{Env, Offload};
 use crate::limits::{AGENT_QUEUE_MAX, AGENT_STARTS_AT_ONCE};
 use crate::model::agent::Config;
@@ -166,6 +166,7 @@ async fn run_agent(
     facts::validate_config(&config)?;
     crate::addresses::warn_of_attributes(&config.attributes);
     let store = Arc::new(AgentStore::open(&config.data_dir)?);
+    let data_dir = config.data_dir.clone();
     crate::backups::remove_leftovers(&config.data_dir);
     let mut identity = store.identity(|| clock.random())?;
     identity.renamed = recovery::restore_node_name(&mut config, &identity);
@@ -339,7 +340,11 @@ async fn run_agent(
         drain.run(&stop, &events).await;
         drained.cancel();
     };
-    tokio::join!(draining, event_loop.run(inbox, drained.clone(), leader_link, linger));
+    let ((), leaves_tasks) =
+        tokio::join!(draining, event_loop.run(inbox, drained.clone(), leader_link, linger));
+    if leaves_tasks && let Some(names) = &runtimes.service_dns {
+        dns_stand_in::start(&names.dns, &data_dir).await;
+    }
     down.cancel();
     drop(runtimes.service_dns);
     tracker.close();
@@ -419,13 +424,14 @@ struct EventLoop {
 }
 
 impl EventLoop {
+    /// Returns whether tasks are left for the next agent.
     async fn run(
         mut self,
         mut inbox: mpsc::Receiver<Event>,
         stop: CancellationToken,
         leader_link: tokio::task::JoinHandle<()>,
         linger: BoxFuture<'static, ()>,
-    ) {
+    ) -> bool {
         let mut list = tokio::time::interval(LIST_INTERVAL);
         let mut usage = tokio::time::interval(USAGE_INTERVAL);
         usage.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -492,6 +498,7 @@ impl EventLoop {
         }
         self.save_now().await;
         linger.await;
+        self.shutdown_deadline.is_none() && !self.converge.allocs().is_empty()
     }
 
     async fn stop_all(&mut self) {

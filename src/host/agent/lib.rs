@@ -49,6 +49,7 @@ mod log_scan;
 pub mod measurements;
 mod usage;
 mod service_dns;
+pub mod dns_stand_in;
 mod launch_spec;
 mod outbox;
 mod overlay;

@@ -5,15 +5,18 @@
 use std::any::Any;
 use std::collections::BTreeSet;
 use std::io::{self, BufWriter, Seek as _};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedRwLockWriteGuard, mpsc};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tonic::Streaming;
 
+use super::backups::VolumeCopy;
 use super::docker::ChannelWriter;
 use super::engine_access::VolumeAccess;
 use super::launch_spec::TaskKey;
@@ -88,7 +91,7 @@ impl AgentSession {
             ContainerPermit::acquire(&request.project).map_err(|it| self.fence.retried(it))?;
         if action == VolumeAction::Save {
             return tokio::select! {
-                saved = self.save_directory(&request) => saved,
+                saved = self.save_directory(request) => saved,
                 _ = incoming.message() => Err(disconnected()),
             };
         }
@@ -122,30 +125,51 @@ impl AgentSession {
         self.change_volume(action, volume, work).await
     }
 
-    async fn save_directory(&self, request: &VolumeRequest) -> Result<(), SessionFailure> {
+    /// Sends the file to `sink`, and ends early when its receiver is dropped.
+    async fn write_directory(
+        &self,
+        request: &VolumeRequest,
+        sink: mpsc::Sender<Bytes>,
+    ) -> Result<(), SessionFailure> {
         let name = &request.name;
+        let origin = VolumeOrigin { project: request.project.clone(), name: name.clone() };
+        let to = BufWriter::with_capacity(SESSION_CHUNK_BYTES, ChannelWriter(sink.clone()));
+        let write = |path: PathBuf| {
+            blocking(move || volume_directory::write(&origin, &path, Pipes::Omitted, to))
+        };
+        let failed = |error| SessionFailure::failed(format!("can't save volume {name}: {error}"));
+        if request.short_pause && self.volume_access().await?.check_unused(name).is_err() {
+            match VolumeCopy::make(self, name, true, &sink).await? {
+                Ok(copy) => {
+                    let written = write(copy.path.clone()).await;
+                    copy.remove().await;
+                    return written.map_err(failed);
+                }
+                Err(why) => self.send(Frame::LongPause(why)).await?,
+            }
+        }
         let mut locks = vec![locks::exclusive(LockKey::Volume(name.clone())).await];
         let access = self.volume_access().await?;
         let runtime = access.process_runtime()?;
         let paused = if request.live { &[] } else { std::slice::from_ref(name) };
         let tasks = access.lock_tasks(paused, &mut locks).await;
-        let suspensions: Vec<_> = tasks.iter().map(|key| Suspension::begin(key.alloc)).collect();
-        let origin = VolumeOrigin { project: request.project.clone(), name: name.clone() };
-        let (sink, mut chunks) = mpsc::channel(1);
-        let path = runtime.volumes.path(name);
-        let write = move || {
-            let to = BufWriter::with_capacity(SESSION_CHUNK_BYTES, ChannelWriter(sink));
-            volume_directory::write(&origin, &path, Pipes::Omitted, to)
+        if sink.is_closed() {
+            return Err(disconnected());
+        }
+        let _suspensions = Vec::from_iter(tasks.iter().map(|key| Suspension::begin(key.alloc)));
+        let mut pause = runtime.prepare_pause(&tasks, None).await.map_err(failed)?;
+        let written = match pause.begin().await {
+            Ok(()) => write(runtime.volumes.path(name)).await,
+            Err(error) => Err(error),
         };
-        let work = tokio::spawn(async move {
-            let _held = (locks, suspensions);
-            let mut pause = runtime.prepare_pause(&tasks, None).await.map_err(io::Error::other)?;
-            let written = match pause.begin().await {
-                Ok(()) => blocking(write).await,
-                Err(error) => Err(error),
-            };
-            written.and(pause.end().await).map_err(io::Error::other)
-        });
+        written.and(pause.end().await).map_err(failed)
+    }
+
+    async fn save_directory(&self, request: VolumeRequest) -> Result<(), SessionFailure> {
+        let (sink, mut chunks) = mpsc::channel(1);
+        let session = self.clone();
+        // It resumes tasks and removes its copy, also if the session is dropped.
+        let work = tokio::spawn(async move { session.write_directory(&request, sink).await });
         let limit = Duration::from_millis(VOLUME_STALL_MS);
         let stalled = || SessionFailure::failed(format!("the transfer stalled for {limit:?}"));
         // The file is only complete with its last chunk, which waits for the end of the pause.
@@ -155,7 +179,8 @@ impl AgentSession {
                 timeout(limit, self.send(Frame::Stdout(before))).await.map_err(|_| stalled())??;
             }
         }
-        outcome("save", name, work).await.inspect_err(|SessionFailure(_, error)| {
+        let saved = work.await.map_err(|error| SessionFailure::failed(error.to_string()))?;
+        saved.inspect_err(|SessionFailure(_, error)| {
             // A response that has begun can't carry the reason.
             tracing::warn!(error, "can't save a volume");
         })?;

@@ -5,17 +5,19 @@ use std::io::{self, Seek as _};
 use std::path::Path;
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use tonic::Streaming;
 
+use super::backups::VolumeCopy;
 use super::docker::VolumeOperation;
 use super::engine_access::{EngineAccess, VolumeAccess};
 use super::event::Event;
 use super::runtime::Runtime;
 use super::session_permit::ContainerPermit;
-use super::sessions::{AgentSession, SessionFailure, detached, disconnected};
+use super::sessions::{AgentSession, SessionFailure, disconnected};
 use super::volume_check::{DirectoryRecords, probe_volume};
 use super::volume_handovers::HandoverStore;
 use crate::archive::volume;
@@ -110,7 +112,7 @@ impl AgentSession {
             return self.change_volume(action, volume, work).await;
         }
         let EngineAccess { docker, owner, config, tasks, .. } = self.engine().await?;
-        let VolumeRequest { name, project, live, unchecked_identity, .. } = request;
+        let VolumeRequest { name, project, live, short_pause, unchecked_identity, .. } = request;
         let output = self.output.clone();
         let clock = self.clock.clone();
         let operation = VolumeOperation { docker, owner, name, project, tasks, output, clock };
@@ -123,7 +125,7 @@ impl AgentSession {
                 self.change_volume(action, volume, work).await
             }
             VolumeAction::Save => tokio::select! {
-                saved = self.save(operation, live, unchecked_identity) => saved,
+                saved = self.save(operation, live, short_pause, unchecked_identity) => saved,
                 _ = incoming.message() => Err(disconnected()),
             },
             VolumeAction::Restore => self.restore(operation, &config.data_dir, incoming).await,
@@ -235,6 +237,7 @@ impl AgentSession {
         &self,
         operation: VolumeOperation,
         live: bool,
+        short_pause: bool,
         unchecked_identity: Option<String>,
     ) -> Result<(), SessionFailure> {
         let permit = ContainerPermit::acquire(&operation.project)?;
@@ -248,17 +251,43 @@ impl AgentSession {
             self.send(Frame::Stderr(warning.into())).await?;
         }
         let (output, mut chunks) = mpsc::channel(1);
-        let saving = detached(async move {
+        let session = self.clone();
+        // It resumes containers and removes its copy, also if the session is dropped.
+        let saving = tokio::spawn(async move {
             let _permit = permit;
-            operation.save(live, is_unchecked, output).await.inspect_err(|error| {
+            let save = async {
+                if short_pause && operation.is_in_use().await? {
+                    match session.save_through_copy(&operation, &output).await? {
+                        Ok(()) => return Ok(()),
+                        Err(why) => session.send(Frame::LongPause(why)).await?,
+                    }
+                }
+                Ok(operation.save(live, is_unchecked, output).await?)
+            };
+            save.await.inspect_err(|SessionFailure(_, error)| {
                 // A response that has begun can't carry the reason.
-                tracing::warn!(volume = operation.name, %error, "can't save a volume");
+                tracing::warn!(volume = operation.name, error, "can't save a volume");
             })
         });
         while let Some(chunk) = chunks.recv().await {
             self.send(Frame::Stdout(chunk)).await?;
         }
-        Ok(saving.await?)
+        saving.await.map_err(|error| SessionFailure::failed(error.to_string()))?
+    }
+
+    /// The inner error says why no copy can be used; nothing was sent then.
+    async fn save_through_copy(
+        &self,
+        operation: &VolumeOperation,
+        output: &mpsc::Sender<Bytes>,
+    ) -> Result<Result<(), String>, SessionFailure> {
+        let copy = match VolumeCopy::make(self, &operation.name, false, output).await? {
+            Ok(copy) => copy,
+            Err(why) => return Ok(Err(why)),
+        };
+        let saved = operation.save_copy(&copy.path, output).await;
+        copy.remove().await;
+        Ok(saved?)
     }
 
     /// Asks for the file of a restore, and verifies it.

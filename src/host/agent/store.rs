@@ -20,6 +20,8 @@ use crate::rpc;
 
 /// The file with the agent's identity.
 const IDENTITY: &str = "identity.json";
+/// The file that a running agent has locked.
+pub(super) const LOCK: &str = "lock";
 
 /// The identity of an agent.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
@@ -59,7 +61,7 @@ impl AgentStore {
     pub(super) fn open(dir: &Path) -> Result<Self, AgentError> {
         let path = dir.join("allocs");
         fs::create_dir_all(&path).map_err(io_error("can't create", &path))?;
-        let path = dir.join("lock");
+        let path = dir.join(LOCK);
         let lock = File::options()
             .create(true)
             .truncate(false)

@@ -26,6 +26,8 @@ pub struct Service {
     pub ports: Vec<CatalogPort>,
     /// By replica number. Two may have the same one while a new version replaces the old one.
     pub replicas: Vec<ReadyReplica>,
+    /// Whether `replicas` are those of lost nodes, since no other is ready. They may be gone.
+    pub is_lost: bool,
     /// With `publish_not_ready`: those that receive no traffic. Only for their own DNS names.
     pub not_ready: Vec<ReadyReplica>,
     /// The name of its app in Mesos-DNS, for example `web.shop`; empty if it has none.
@@ -250,6 +252,7 @@ impl From<&v1::Service> for Service {
         Self {
             ports: from.ports.iter().map(port).collect(),
             replicas: from.replicas.iter().map(replica).collect(),
+            is_lost: from.is_lost,
             not_ready: from.not_ready.iter().map(replica).collect(),
             legacy_name,
             exposed,
@@ -485,8 +488,13 @@ impl Services {
         if size == 0 || size > SERVICES_FILE_BYTES_MAX {
             return;
         }
-        let read = std::fs::read(path).ok().and_then(|b| v1::Services::decode(&*b).ok());
-        if let Some(mut message) = read {
+        if let Ok(bytes) = std::fs::read(path) {
+            self.load_bytes(&bytes);
+        }
+    }
+
+    pub(crate) fn load_bytes(&self, bytes: &[u8]) {
+        if let Ok(mut message) = v1::Services::decode(bytes) {
             if message.saved_format != SAVED_FORMAT {
                 message.position = 0;
             }
@@ -503,8 +511,11 @@ impl Services {
     /// # Errors
     /// It can't be written.
     pub fn save(&self, path: &Path) -> std::io::Result<()> {
-        let message = self.as_message();
-        replace(path, &message.encode_to_vec())
+        replace(path, &self.to_bytes())
+    }
+
+    pub(crate) fn to_bytes(&self) -> Vec<u8> {
+        self.as_message().encode_to_vec()
     }
 
     fn as_message(&self) -> v1::Services {
@@ -557,6 +568,7 @@ impl Service {
             marathon_id: id.join("/"),
             ports: self.ports.iter().map(port).collect(),
             replicas: self.replicas.iter().map(replica).collect(),
+            is_lost: self.is_lost,
             not_ready: self.not_ready.iter().map(replica).collect(),
             exposed,
             restricted,

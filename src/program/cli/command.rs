@@ -655,7 +655,7 @@ mod tests {
             "orch runs pause",
             "orch runs pause release --all",
             "orch runs release --active start release",
-            "orch source put shop --git URL --soak 30m",
+            "orch source put shop --signed-by=",
             "orch deploy promote",
             "orch cp web.0:/x",
             "orch port-forward web.0",

@@ -110,6 +110,7 @@ pub(super) async fn plan_submission(
     crate::control::admission::fill_hidden(caller, &view.state, &mut submission.jobs)?;
     keep_directory_volumes(&view.state, &mut submission.jobs);
     check_directories(&view.state, &submission.jobs)?;
+    crate::control::admission::add_defaults(&view.state, &mut submission.jobs)?;
     let submission = Arc::new(submission);
     let specs = &submission.jobs;
     let now = context.clock.now();

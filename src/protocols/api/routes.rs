@@ -75,5 +75,6 @@ fn row(
         rules: exposed.rules.keys().into_iter().map(str::to_owned).collect(),
         ready: ready.count() as u32,
         problems: port.problems,
+        asks_in_clear_text: exposed.asks_in_clear_text(),
     }
 }

@@ -19,9 +19,11 @@ use crate::model::access::{Kind, Permission, Role, Verb};
 use crate::model::name::SourceName;
 use crate::model::source::{SourceId, SyncRequest};
 use crate::query::source::row;
+use crate::state::format::Rule;
 use crate::state::sources::SourceAction;
 use crate::view::query::{ProjectWrite, WriteHeaders};
-use crate::view::source::{PutSource, RollbackSource, SourceRow, SuspendSource, SyncSource};
+use crate::view::source::{RollbackSource, SourceRow, SuspendSource, SyncSource};
+use crate::view::source_patch::SourcePatch;
 
 pub(crate) const ROUTES: &[Route] = &[
     route!(put_source, Write, Job, Project),
@@ -40,16 +42,23 @@ async fn change(
     action: SourceAction,
 ) -> Result<Json<SourceRow>, Problem> {
     context.propose(caller, key, action.on(id)).await?;
+    newest_row(context, id).await
+}
+
+async fn newest_row(context: &Context, id: &SourceId) -> Result<Json<SourceRow>, Problem> {
     let state = context.newest().await?.state;
     let source = find(&state, id)?;
     Ok(Json(row(&state, context.consensus.state_time(), id, &source)))
 }
 
-/// Creates a source, or replaces its settings. It never has more permissions than this caller.
+/// Creates a source, or changes the settings that the request names.
+///
+/// The source never has more permissions than this caller. If another request changes the settings
+/// at the same time, one of the two is refused with `conflict`.
 #[utoipa::path(
     put, path = "/v1/sources/{name}", tag = "sources",
     params(("name" = String, Path, description = "The source's name"), ProjectWrite, WriteHeaders),
-    request_body = PutSource,
+    request_body = SourcePatch,
     responses((status = 200, body = SourceRow)),
 )]
 pub(super) async fn put_source(
@@ -58,15 +67,19 @@ pub(super) async fn put_source(
     PathParam(name): PathParam<SourceName>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
-    JsonBody(put): JsonBody<PutSource>,
+    JsonBody(patch): JsonBody<SourcePatch>,
 ) -> Result<Json<SourceRow>, ProblemResponse> {
     let id = source_id(query.project.as_deref(), name)?;
     caller.audit.describe(json!({ "project": id.project, "source": id.name }));
     check_exists(&context, &caller, &id.project).await?;
     let state = context.newest().await?.state;
-    let spec = Arc::new(settings::parse(&state, &caller, &id, put)?);
+    let revision = state.sources().get(&id).map_or(0, |source| source.revision);
+    let if_revision =
+        state.has(Rule::PreviewVariables).then_some(patch.if_revision.unwrap_or(revision));
+    let spec = Arc::new(settings::patched(&state, &caller, &id, patch)?);
     Repository::new(&context, &id).remote(&state, &spec).await.map_err(Problem::invalid)?;
-    Ok(change(&context, &caller, key, &id, SourceAction::Put(spec)).await?)
+    context.propose(&caller, key, SourceAction::Put(spec).on_revision(&id, if_revision)).await?;
+    Ok(newest_row(&context, &id).await?)
 }
 
 /// Removes a source with its bindings and previews. What it has applied stays.

@@ -38,7 +38,10 @@ pub(super) fn parse(
     let rule = Permission::new(Verb::Write, Kind::Project).into();
     caller.needs_rules(&[rule], None, "previews would create and delete projects")?;
     let branches = put.branches;
-    if !(1..=PREVIEW_BRANCH_BYTES_MAX).contains(&branches.len())
+    if branches.is_empty() {
+        return Err(invalid("previews", "has no pattern of branches; add one, for example 'pr/*'"));
+    }
+    if branches.len() > PREVIEW_BRANCH_BYTES_MAX
         || branches.starts_with("refs/")
         || branches.contains(|c: char| c.is_control() || " ~^:?[\\".contains(c))
     {
@@ -46,6 +49,7 @@ pub(super) fn parse(
     }
     let like = put.like.as_deref().unwrap_or(id.project.as_str()).parse::<ProjectName>();
     let like = like.map_err(|why| invalid("previews.like", why))?;
+    let own_variables = put.like.is_some() && like == id.project;
     let example = project_name(id, &branches).map_err(|why| invalid("previews", why))?;
     check_template(state, caller, &like, &example)?;
     if like != id.project && state.projects().get(&like).is_none() {
@@ -76,7 +80,17 @@ pub(super) fn parse(
         let rule = Permission::new(Verb::Use, Kind::Secret).into();
         caller.needs_rules(&[rule], Some(&like), "previews would get the template's secrets")?;
     }
-    Ok(PreviewSpec { branches, like, max, lifetime, limit, domain, schedules, secrets })
+    Ok(PreviewSpec {
+        branches,
+        like,
+        max,
+        lifetime,
+        limit,
+        domain,
+        schedules,
+        secrets,
+        own_variables,
+    })
 }
 
 /// Gives a preview the newest secrets of its template, if it gets those. It keeps one that somebody
@@ -103,8 +117,9 @@ pub(super) async fn copy_secrets(worker: &SourceWorker, source: &Source) -> Resu
 fn quota(text: &str) -> Result<Quota, String> {
     let mut quota = Quota::default();
     for (measure, amount) in parse_pairs(text)? {
-        let amount = amount.ok_or("can't be none; use an amount, for example cpu=4")?;
-        quota.0.insert(measure, measure.read(amount)?);
+        if let Some(amount) = amount {
+            quota.0.insert(measure, measure.read(amount)?);
+        }
     }
     Ok(quota)
 }

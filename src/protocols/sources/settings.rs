@@ -1,4 +1,4 @@
-//! Validates the settings of a source, and what its caller needs for them.
+//! Changes and validates the settings of a source, and checks what its caller needs for them.
 
 use orch_git::{AllowedSigners, check_url};
 
@@ -12,8 +12,10 @@ use crate::model::secret::{SecretId, SecretName};
 use crate::model::source::{SourceId, SourceSpec};
 use crate::model::time::Millis;
 use crate::model::url::names_loopback;
+use crate::query::source::settings;
 use crate::state::State;
 use crate::view::source::PutSource;
+use crate::view::source_patch::SourcePatch;
 
 pub(super) fn invalid(field: &str, why: impl std::fmt::Display) -> Problem {
     Problem::invalid(format!("{field}: {why}"))
@@ -62,7 +64,46 @@ fn predecessor(
     }
 }
 
-pub(super) fn parse(
+/// The scheme, user, host and port of a URL, or the `USER@HOST` of SSH's short form.
+fn server_of(url: &str) -> &str {
+    let end = match url.find("://") {
+        Some(at) => url[at + 3..].find('/').map(|length| at + 3 + length),
+        None => url.find(':'),
+    };
+    &url[..end.unwrap_or(url.len())]
+}
+
+/// The settings of a source after a put. The caller becomes the author of all of them, and so needs
+/// the permissions for those that stay too.
+pub(super) fn patched(
+    state: &State,
+    caller: &Caller,
+    id: &SourceId,
+    patch: SourcePatch,
+) -> Result<SourceSpec, Problem> {
+    let old = match state.sources().get(id) {
+        Some(source) => {
+            source.check_not_preview(id)?;
+            settings(id, &source.spec)
+        }
+        None if patch.git.is_none() => {
+            return Err(invalid("git", format!("source {id} is new; add its repository's URL")));
+        }
+        None => PutSource::default(),
+    };
+    if let (Some(secret), Some(url), None) = (&old.credentials, &patch.git, &patch.credentials)
+        && server_of(url) != server_of(&old.git)
+    {
+        let why = format!(
+            "secret {secret} would be sent to another Git server; add --credentials with the \
+             secret for that server, or with none"
+        );
+        return Err(invalid("credentials", why));
+    }
+    parse(state, caller, id, patch.apply(old))
+}
+
+fn parse(
     state: &State,
     caller: &Caller,
     id: &SourceId,
@@ -152,9 +193,93 @@ pub(super) fn parse(
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
+    use crate::model::quota::Measure;
+    use crate::state::Stamp;
+    use crate::state::sources::SourceAction;
+
+    const URL: &str = "https://git.example/a";
+
+    fn id(name: &str) -> SourceId {
+        SourceId::parse_relative(&Default::default(), name).unwrap()
+    }
+
+    fn store(state: &mut State, name: &str, spec: SourceSpec) {
+        let stamp = Stamp { index: state.stamp().index + 1, ..Stamp::default() };
+        let command = SourceAction::Put(spec.into()).on(&id(name));
+        state.apply_to_completion(stamp, &command.into()).reply.unwrap();
+    }
+
+    fn put(state: &mut State, name: &str, patch: Value) -> Result<SourceSpec, Problem> {
+        let caller = Caller::internal(None, Vec::new());
+        let spec = patched(state, &caller, &id(name), serde_json::from_value(patch).unwrap())?;
+        store(state, name, spec.clone());
+        Ok(spec)
+    }
+
+    #[test]
+    fn a_put_changes_only_what_it_names_and_null_removes() {
+        let state = &mut State::newest();
+        assert!(put(state, "test", json!({})).unwrap_err().detail.contains("is new"));
+        let plain = put(state, "test", json!({ "git": URL })).unwrap();
+        let all = json!({
+            "git": URL, "path": "prod", "every": "3601001ms", "prune": true, "manual": true,
+            "ca": "pem", "after": "test", "soak": "3601001ms", "local": true, "grace": "3601001ms",
+            "separate": true,
+            "previews": {
+                "branches": "pr/*", "like": "default", "max": "cpu=0.25,memory=1025Mi", "limit": 2,
+                "lifetime": "3601001ms", "domain": "pr.example", "schedules": true,
+            },
+        });
+        let mut wanted = put(state, "prod", all).unwrap();
+        assert_eq!(put(state, "prod", json!({})).unwrap(), wanted);
+
+        let some =
+            json!({ "every": "5m", "previews": { "limit": null, "max": "cpu=none,jobs=3" } });
+        wanted.every = Millis::from_secs(300);
+        let previews = wanted.previews.as_mut().unwrap();
+        previews.limit = 10;
+        previews.max.0.remove(&Measure::Cpu);
+        previews.max.0.insert(Measure::Jobs, 3);
+        assert_eq!(put(state, "prod", some).unwrap(), wanted);
+
+        let off = json!({
+            "path": null, "every": null, "prune": false, "manual": false, "ca": null, "after": null,
+            "local": false, "grace": null, "separate": false, "previews": null,
+        });
+        assert_eq!(put(state, "prod", off).unwrap(), plain);
+    }
+
+    #[test]
+    fn only_a_named_template_gives_previews_its_variables() {
+        let state = &mut State::newest();
+        for (previews, wanted) in [
+            (json!({ "branches": "pr/*" }), false),
+            (json!({ "limit": 1 }), false),
+            (json!({ "like": "default" }), true),
+            (json!({ "limit": 2 }), true),
+            (json!({ "like": null }), false),
+        ] {
+            let spec = put(state, "git", json!({ "git": URL, "previews": previews })).unwrap();
+            assert_eq!(spec.previews.unwrap().own_variables, wanted, "{previews}");
+        }
+    }
+
+    #[test]
+    fn credentials_and_loopback_do_not_follow_a_source_to_another_server() {
+        let state = &mut State::newest();
+        let url = "http://127.0.0.1/a".to_owned();
+        let spec = put(state, "git", json!({ "git": url })).unwrap();
+        assert!(spec.local);
+        store(state, "git", SourceSpec { credentials: "login".parse().ok(), ..spec });
+        let refused = put(state, "git", json!({ "git": URL })).unwrap_err();
+        assert!(refused.detail.contains("another Git server"), "{}", refused.detail);
+        assert!(!put(state, "git", json!({ "git": URL, "credentials": null })).unwrap().local);
+        assert_eq!(server_of("ssh://git@host:22/a/b"), "ssh://git@host:22");
+        assert_eq!(server_of("git@host:a/b"), "git@host");
+    }
 
     #[test]
     fn a_refusal_begins_with_its_field() {

@@ -6,6 +6,7 @@ use crate::model::expose::{ExposeSpec, Mode};
 use crate::model::job::JobSpec;
 use crate::model::name::PortName;
 use crate::state::State;
+use crate::view::route::CLEAR_TEXT_PROBLEM;
 use crate::view::job::ExposedPort;
 
 pub fn port(state: &State, spec: &JobSpec, name: &PortName, exposed: &ExposeSpec) -> ExposedPort {
@@ -39,8 +40,8 @@ fn problems(state: &State, spec: &JobSpec, exposed: &ExposeSpec) -> Vec<String> 
             found.push(format!("header {name} is sent as written; proxies have no $variables"));
         }
     }
-    if rules.auth.is_some() && exposed.redirect_to_https && exposed.port.is_some() {
-        found.push("its own port has no TLS and does not redirect; remove port".to_owned());
+    if exposed.asks_in_clear_text() {
+        found.push(CLEAR_TEXT_PROBLEM.to_owned());
     }
     if let Some(job) =
         rules.auth_job().filter(|job| job.project == spec.project && job.name != spec.name)

@@ -9,10 +9,12 @@ use crate::planner::sources::{ReleaseProgress, health, job_health, progress, rem
 use crate::query::preview;
 use crate::state::State;
 use crate::state::sources::{Source, variable_item};
+use crate::view::preview::PreviewSettings;
 use crate::view::source::{
     JobSource, PutSource, SourceItemRow, SourceItemState, SourceRow, SourceRowState, SourceStatus,
     SyncRow,
 };
+use crate::view::source_patch::exact_duration;
 use crate::view::time::Time;
 
 /// Its state, and the reason with the removals that wait.
@@ -154,24 +156,25 @@ pub fn row(state: &State, now: Timestamp, id: &SourceId, source: &Source) -> Sou
     }
 }
 
-fn settings(spec: &SourceSpec) -> PutSource {
+/// The settings of a source, from which a put without changes makes the same ones.
+pub fn settings(id: &SourceId, spec: &SourceSpec) -> PutSource {
     PutSource {
         git: spec.url.clone(),
         r#ref: Some(spec.reference.clone()),
         path: Some(spec.path.clone()),
-        every: Some(spec.every.to_string()),
+        every: Some(exact_duration(spec.every)),
         prune: spec.prune,
         manual: spec.manual,
         credentials: spec.credentials.as_ref().map(ToString::to_string),
         ca: spec.ca.clone(),
         signed_by: spec.signed_by.clone(),
         after: spec.after.as_ref().map(ToString::to_string),
-        soak: spec.after.as_ref().map(|_| spec.soak.to_string()),
+        soak: spec.after.as_ref().map(|_| exact_duration(spec.soak)),
         notify: spec.notify.as_ref().map(ToString::to_string),
         local: spec.local,
-        grace: spec.grace.map(|grace| grace.to_string()),
+        grace: spec.grace.map(exact_duration),
         separate: spec.separate,
-        previews: spec.previews.as_ref().map(Into::into),
+        previews: spec.previews.as_ref().map(|one| PreviewSettings::new(one, &id.project)),
     }
 }
 
@@ -213,7 +216,8 @@ pub fn status(state: &State, now: Timestamp, id: &SourceId, source: &Source) -> 
     let suspension = if source.is_suspended(now) { source.suspension.as_ref() } else { None };
     SourceStatus {
         row: row(state, now, id, source),
-        settings: settings(&source.spec),
+        settings: settings(id, &source.spec),
+        revision: Some(source.revision),
         put_by: source.spec.put_by.clone(),
         put_by_warning: None,
         roles: roles.iter().map(|role| role.binding.role.to_string()).collect(),

@@ -29,7 +29,7 @@ fn a_revocation_suspends_a_backup_and_warns_of_a_receiver() {
     for line in ["orch backup run b", "orch backup put b --every 2000d"] {
         assert_ne!(site.run(line).says(&["was revoked", "--password-file"]).code, 0);
     }
-    site.wait("orch alert ls | grep BackupSuspended");
+    site.wait("orch alert ls | grep BackupSuspended | grep -w page");
 
     site.run("put --before db=").ok().says(&["author: admin-s1"]);
     site.run("orch backup run b").ok();

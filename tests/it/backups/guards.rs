@@ -64,8 +64,11 @@ impl GuardSite {
         handle.as_str().unwrap().trim_start_matches("pid:").to_owned()
     }
 
-    /// Starts a save whose client does not read, with more data than all buffers hold.
+    /// Starts a save whose client does not read, with more data than all buffers hold. It has no
+    /// place for a copy, so its pause lasts.
     fn start_save(&self, job: &str, volume: &str) -> Background {
+        let copies = self.cluster.member("n1").data_dir.join("backups");
+        self.shell.run(&format!("[ -f {0} ] || rm -rf {0}; touch {0}", copies.display())).ok();
         let fill = format!("orch exec {job} -- dd if=/dev/urandom of=d/large bs=1M count=48");
         self.shell.run(&fill).ok();
         self.shell.start(&format!("orch volume save {volume} -"))

@@ -56,7 +56,7 @@ fn the_last_backup_before_a_reset_stays() {
     let [old] = site.snapshots().try_into().unwrap();
     site.run("orch stop db --wait; rm -r $V/data; orch backup run b").code(1).says(&["missing"]);
     site.run("orch restart db --detach").ok();
-    site.wait("orch alert ls | grep BackupFailed");
+    site.wait("orch alert ls | grep BackupFailed | grep -w page");
     site.wait("orch volume reset data");
     site.wait("orch exec db -- true");
     site.run("orch status db").says(&["no backup"]);

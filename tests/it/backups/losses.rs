@@ -23,7 +23,7 @@ fn the_last_full_snapshot_stays_until_the_loss_is_accepted_or_repaired() {
     site.run(&format!("truncate -s 4K $V/rows/f; rm -r $V/data/*; {init}; orch backup run b"))
         .ok()
         .says(&["rows on n1 has lost most", "data on n1 has none of", "--accept-loss rows"]);
-    site.wait("orch alert ls | grep BackupDataLost");
+    site.wait("orch alert ls | grep BackupDataLost | grep -w page");
 
     // The repository is the only record, and new data is not the lost data.
     site.run("orch backup rm b -y; put --keep 0s --keep-last 1").ok();

@@ -1,11 +1,14 @@
 //! A pause that can't fit does not begin, and none depends on the agent for its end.
 
+use std::io::Read as _;
+
 use rustix::process::Signal;
 
 use super::{BackupSite, SERVICE};
 use crate::support::Cluster;
 use crate::support::docker::{Volumes, inspect, require_image};
 use crate::support::shell::Shell;
+use crate::support::small_disk::SmallDisk;
 
 /// Keeps the tasks paused for this long before the last pass.
 const DELAY: &str = "ORCH_TEST_LAST_PASS_DELAY_MS";
@@ -27,6 +30,17 @@ fn a_process_is_only_paused_for_a_pass_that_may_fit_and_resumes_without_its_agen
 
     let refused = site.run("head -c 64M /dev/urandom > $V/data/f; put --max-pause 1ms");
     refused.code(1).says(&["more than 1ms", "were not paused", "--before", "dump"]);
+
+    // The transfer of `orch volume save` reads a copy, which ends with its client.
+    let mut save = site.shell.start("orch volume save data -");
+    save.0.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+    site.run("! is_paused").ok();
+    drop(save);
+    site.wait("[ -z \"$(ls $V/../backups | grep local-copy)\" ]");
+    let disk = SmallDisk::mount(&site.cluster.member("n1").data_dir.join("backups"), "1m");
+    let long = site.run("truncate -s 2M $V/data/f; touch a; orch volume save data a; tar tf a");
+    long.ok().says(&["paused for the whole transfer", "not enough free disk space", "volume/f"]);
+    drop(disk);
 
     let agent = site.cluster.process("n1").id();
     site.run(&format!(

@@ -60,18 +60,24 @@ fn servers_and_agents_find_each_other_at_new_addresses_and_a_copy_is_refused() {
     }
 
     cluster.stop("s2");
-    let copy = format!("{dir}-copy");
-    assert!(std::process::Command::new("cp").args(["-a", &dir, &copy]).status().unwrap().success());
+    // A copy that was refused stays out.
+    let copies = [1, 2].map(|number| format!("{dir}-copy-{number}"));
+    for copy in &copies {
+        assert!(
+            std::process::Command::new("cp").args(["-a", &dir, copy]).status().unwrap().success()
+        );
+    }
     cluster.start_member("s2");
     let address = LoopbackAddress::next();
     let original = cluster.member("s2").address.port(7401).to_string();
     let [api, rpc] = [7400, 7401].map(|port| address.port(port).to_string());
-    let flags =
-        ["server", "--name", "s2", "--data-dir", &copy, "--api-addr", &api, "--rpc-addr", &rpc];
     // At an address of its own, and with the advertised one of its original.
-    for more in [&[][..], &["--advertise-rpc", &original]] {
+    for (copy, more) in copies.iter().zip([&[][..], &["--advertise-rpc", &original]]) {
+        let flags =
+            ["server", "--name", "s2", "--data-dir", copy, "--api-addr", &api, "--rpc-addr", &rpc];
         let text = format!("server s2 is already running at {original}");
         orch_with(&[], &[&flags, more].concat(), b"").code(1).says(&[&text]);
+        orch_with(&[], &[&flags, more].concat(), b"").says(&["stays out until it is replaced"]);
     }
     cluster.wait_for_voters(3);
 }

@@ -24,7 +24,6 @@ import nats
 # what the other does. 2.9.10 and 2.15.1 were tried.
 EXCEPTIONS = {
     "sizes": "Sizes in bytes count each server's own overhead.",
-    "default-deliveries": "For pulls, max_deliver is 5 by default in orch, so programs state it.",
     "redelivery-order": "Messages that are due again come first, but in any order.",
     "blocked-pull": "At max_ack_pending, nats-server leaves a no_wait pull without an answer.",
     "last-nak": "After a nak of its last delivery, nats-server counts a message until a pull.",
@@ -548,7 +547,7 @@ class Run:
             sent["filter_subject"] = self.full(config["filter_subject"])
         if "filter_subjects" in config:
             sent["filter_subjects"] = [self.full(one) for one in config["filter_subjects"]]
-        if config["max_deliver"] == -1 and not self.excepts("default-deliveries"):
+        if config["max_deliver"] == -1 and name not in self.consumers:
             del sent["max_deliver"]
         body = {"stream_name": self.stream, "config": sent}
 
@@ -560,7 +559,7 @@ class Run:
             self.consumers.setdefault(name, Consumer(config, has_wildcard(config))).config = config
 
     async def push(self, pattern, policy):
-        """Receives what is stored, and the last message more often than a pull's default allows."""
+        """Receives what is stored, and the last message more than five times."""
         if self.config is None or self.config.get("retention", "limits") != "limits":
             return
 

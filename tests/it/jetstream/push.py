@@ -104,13 +104,13 @@ async def slow_worker(js):
 
 
 async def limit_of_deliveries(js, is_orch):
-    """Where orch differs: the default for pulls, and a repeated request without the limit."""
-    for name, target, default in [("pushed", "nobody", -1), ("pulled", None, 5)]:
+    """Where orch differs: a repeated request without the limit."""
+    for name, target in [("pushed", "nobody"), ("pulled", None)]:
         limits = []
         for given in (None, 3, None, -1, None):
             config = ConsumerConfig(durable_name=name, deliver_subject=target, max_deliver=given)
             limits.append((await js.add_consumer("S", config)).config.max_deliver)
-        assert limits == ([default, 3, 3, -1, -1] if is_orch else [-1, 3, -1, -1, -1]), limits
+        assert limits == ([-1, 3, 3, -1, -1] if is_orch else [-1, 3, -1, -1, -1]), limits
 
 
 async def flow_control(js):

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::process::Command;
 
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::support::{
@@ -194,8 +195,16 @@ fn every_host_knows_the_services_also_while_it_is_cut_off() {
     hosts.agent("n2", N2, &[]);
     hosts.wait_for_answer("n2", &["web.default.orch"], &[N1, N2]);
 
-    // Back again, it hears what has changed.
+    // A stopped agent leaves a stand-in.
+    let mut agent = hosts.processes.pop().unwrap();
+    agent.signal(Signal::TERM);
+    assert!(agent.wait(LONG).success());
     hosts.n2.ip(&["link", "set", "wire", "up"]);
+    hosts.wait_for_answer("n2", &["@127.53.53.53", "www.example.test"], &["192.0.2.7"]);
+    hosts.wait_for_answer("n2", &["@127.53.53.53", "web.default.orch"], &[N1, N2]);
+
+    // Back again, it hears what has changed.
+    hosts.agent("n2", N2, &[]);
     hosts.orch(&["stop", "web"]).ok();
     hosts.wait_for_answer("n2", &["web.default.orch"], &[]);
     outside.shutdown_background();

@@ -15,6 +15,7 @@ mod reach;
 mod restart;
 mod rules;
 mod shares;
+mod stopped_agent;
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -64,6 +64,8 @@ fn a_token_is_known_and_revoked_on_all_servers() {
         assert_eq!(http.get("/v1/can?verb=exec&kind=node").status, 422);
     }
 
+    assert_a_logout_ends_one_session(&cluster, &clients[2]);
+
     // An open stream ends with the token that it uses.
     let (ended, end) = mpsc::channel();
     let stream = clients[0].clone().timeout(LONG * 10);
@@ -87,6 +89,34 @@ fn a_token_is_known_and_revoked_on_all_servers() {
     }
     let cut = end.recv_timeout(LONG).expect("the stream goes on with a revoked token");
     assert!(cut.is_err(), "{cut:?}");
+}
+
+/// Logs in twice with the token of `http`, and out once. Uses no stream of s3.
+fn assert_a_logout_ends_one_session(cluster: &Cluster, http: &Http) {
+    let [first, second] = [(); 2].map(|()| {
+        let opened = http.send("POST", "/v1/session", &[], Vec::new()).unwrap().ok();
+        let cookie = opened.headers["set-cookie"].to_str().unwrap().split(';').next().unwrap();
+        [cookie, opened.value()["session"].as_str().unwrap()].map(str::to_owned)
+    });
+    let browser = |server: &str| cluster.http(server).with_token(None).timeout(LONG * 10);
+    let ask = |http: Http, [cookie, half]: &[String; 2], method: &str, path: &str| {
+        let headers = [("cookie", cookie.as_str()), ("orch-session", half.as_str())];
+        http.send(method, path, &headers, Vec::new()).map(|reply| reply.status)
+    };
+    assert_eq!(ask(browser("s2"), &first, "GET", "/v1/whoami"), Ok(200));
+    let (ended, end) = mpsc::channel();
+    let (stream, session) = (browser("s2"), first.clone());
+    std::thread::spawn(move || drop(ended.send(ask(stream, &session, "GET", "/v1/events"))));
+    wait_until("the session's stream to be open", SHORT, || {
+        let text = cluster.http("s2").try_get("/metrics")?.text();
+        let open = text.lines().any(|line| line == "orch_api_event_streams 1");
+        if open { Ok(()) } else { Err("no stream".to_owned()) }
+    });
+    assert_eq!(ask(browser("s1"), &first, "DELETE", "/v1/session"), Ok(204));
+    let cut = end.recv_timeout(LONG).expect("the stream goes on after the logout");
+    assert!(cut.is_err(), "{cut:?}");
+    assert_eq!(ask(browser("s2"), &first, "GET", "/v1/whoami"), Ok(401));
+    assert_eq!(ask(browser("s2"), &second, "GET", "/v1/whoami"), Ok(200));
 }
 
 #[test]

@@ -91,10 +91,28 @@ fn https_with_credentials_and_signatures_needs_no_other_program() {
 
     shop.cluster.put_secret(&["git", "-p", "shop"], "ada:hush-new").ok();
     contains(&shop.push("failed")["message"], "no SSH signature");
+    // Neither a later put, nor several at once, drop what they do not name.
+    let path = "/v1/sources/shop?project=shop";
+    shop.http.json("PUT", path, &json!({ "grace": "2h" })).ok();
+    std::thread::scope(|scope| {
+        for flag in ["--every 5m", "--prune"] {
+            let line = format!("source put shop/shop --detach {flag}");
+            let cluster = &shop.cluster;
+            scope.spawn(move || orch(cluster, &line).ok());
+        }
+    });
+    let status = shop.push("failed");
+    contains(&status["message"], "no SSH signature");
+    let kept = ["grace", "every", "prune"].map(|name| &status["settings"][name]);
+    assert_eq!(json!(kept), json!(["2h", "5m", true]));
+    assert_eq!(shop.http.json("PUT", path, &json!({ "if_revision": 1 })).status, 409);
     shop.commit_web(0, "signed");
     assert_eq!(shop.push("synced")["commit"]["signer"], "ada");
     shop.git.sign_as("bob", "-t ed25519");
     shop.commit_web(0, "other");
     contains(&shop.push("failed")["message"], "unknown key");
     shop.assert_release("signed");
+    shop.orch("source put shop --signed-by none").ok();
+    shop.push("synced");
+    shop.assert_release("other");
 }

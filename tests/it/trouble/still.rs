@@ -67,6 +67,18 @@ fn a_server_put_back_from_an_older_copy_stops_and_says_why() {
     assert!(log.contains(&format!("orch server remove {victim}")), "{log}");
     // The others need it no more than before.
     write(&cluster, "after");
+    assert_stays_out(&mut cluster, &victim, "its disk has lost writes");
+}
+
+/// Starts a server that has stopped itself again, as its service manager would.
+fn assert_stays_out(cluster: &mut Cluster, server: &str, cause: &str) {
+    cluster.kill(server);
+    let earlier = cluster.log(server).len();
+    cluster.spawn(server);
+    let status = cluster.process(server).wait(LONG);
+    let log = cluster.log(server).split_off(earlier);
+    assert!(!status.success() && log.contains("stays out until it is replaced"), "{log}");
+    assert!(log.contains(cause), "{log}");
 }
 
 /// Makes a majority forget `k=first` after so many elections, write `k=second` so many times, and
@@ -107,6 +119,7 @@ fn forget_a_write(elections: usize, writes: usize) {
     let status = cluster.process(&witness).wait(LONG);
     let log = cluster.log(&witness);
     assert!(!status.success() && log.contains("the leader lacks acknowledged writes"), "{log}");
+    assert_stays_out(&mut cluster, &witness, "the leader lacks acknowledged writes");
     for server in &others {
         assert_eq!(succeed(&cluster, server, &["var", "get", "k"]).trim(), "second");
     }

@@ -1,5 +1,6 @@
 //! Saving, restoring and removing a volume: what is kept, who may, and what a failure leaves.
 
+use std::io::Read as _;
 use std::os::fd::AsRawFd as _;
 use std::os::unix::net::UnixListener;
 
@@ -39,7 +40,8 @@ fn a_volume_comes_back_as_it_was_and_only_for_its_project() {
     UnixListener::bind(format!("/proc/self/fd/{}/socket", directory.as_raw_fd())).unwrap();
     let row = &run("orch volume ls -o json").ok().json()[0];
     assert_eq!([&row["project"], &row["node"], &row["used_by"][0]], ["shop", "n1", "shop/db"]);
-    run("orch volume save KEY db.tgz; tar tf db.tgz").ok().says(&["volume/.db"]);
+    let saved = run("orch volume save KEY db.tgz; tar tf db.tgz").ok().says(&["volume/.db"]);
+    assert!(!saved.stderr.contains("whole transfer"), "{}", saved.stderr);
     run("orch volume save KEY .").code(2).says(&["not a regular file"]);
     run("orch volume save none db.tgz").code(3);
     for verb in ["rm shop_KEY", "restore shop_KEY db.tgz"] {
@@ -140,6 +142,16 @@ fn a_pause_ends_with_its_client_or_agent_and_restarts_nothing() {
         shell.wait(&format!("docker inspect -f '{{{{.State.Status}}}}' {id} | grep {state}"));
     };
     let save = format!("orch volume save {key} -");
+    let copies = cluster.member("n1").data_dir.join("backups").display().to_string();
+    // The transfer reads a copy, which ends with its client.
+    let mut client = shell.start(&save);
+    client.0.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+    assert_eq!(inspect(&id)["State"]["Status"], "running");
+    drop(client);
+    shell.wait(&format!("rmdir {copies}"));
+
+    // Without a place for the copy, the pause lasts.
+    shell.run(&format!("touch {copies}")).ok();
     let client = shell.start(&save);
     wait_for("paused");
     drop(client);

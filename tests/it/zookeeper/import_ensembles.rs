@@ -153,7 +153,8 @@ fn an_ensemble_that_says_no_digests_is_proven_by_a_second_copy() {
     // The only port that its clients are said to have closes.
     drop(client_port);
     let cutover = ["zk", "migrate", "cutover", "move", "--reconnect-wait", "0s", "-o", "json"];
-    let report = cluster.orch(&cutover).ok().json();
+    // The clients don't know orch's address.
+    let report = cluster.orch(&cutover).code(1).json();
     assert_eq!((&report["zxid"], &report["proven"]), (&json!(last), &json!(0)), "{first}");
     let done = row();
     assert_eq!((&done["mismatches"], &done["transactions"].is_null()), (&json!(0), &false));

@@ -134,7 +134,9 @@ fn the_printed_flags_keep_the_clients_working_and_the_missing_ones_are_named() {
     runtime.block_on(client_ports.close());
     let ids: Vec<String> =
         clients.iter().map(|client| format!("{:#x}", client.session_id)).collect();
-    cut_over.end().ok().says(&[
+    cut_over.end().code(1).says(&[
+        "move is cut over and stays so, but 4 sessions have not reconnected",
+        "orch zk migrate status move --check",
         "after up to 400 s",
         &format!("tcp-reset\n    ss -K -t state connected sport = :{CLIENT_PORT}\n"),
         "0 of 4 sessions have reconnected; 4 waiting",

@@ -143,7 +143,10 @@ impl Invariants {
         let is_damage = had_bit_flip && (why.contains("damaged") || why.contains("checksum"));
         let is_outvoted = self.histories.as_ref().is_some_and(|both| both.outvoted == server)
             && why.contains("the leader lacks acknowledged writes");
-        let expected = is_damage || is_outvoted || allowed.iter().any(|word| why.contains(word));
+        // Its supervisor has started it again after such a stop.
+        let stays_out = !self.stopped.is_empty() && why.contains("stays out until it is replaced");
+        let expected =
+            is_damage || is_outvoted || stays_out || allowed.iter().any(|word| why.contains(word));
         assert!(expected, "s{} stopped itself without a fault of its disk: {why}", server + 1);
         self.stopped.push(why.to_owned());
     }

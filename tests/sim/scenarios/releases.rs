@@ -86,13 +86,18 @@ impl AppFile {
             Defect::MigrationHangs => SERVES,
             _ => WORKS,
         };
-        json!({
+        let mut job = json!({
             "job": MIGRATION,
             "completions": 1,
             "command": [word, "500", self.revision.to_string()],
             "resources": { "cpu": 0.05, "memory": "16Mi" },
             "stop_grace_period": "500ms",
-        })
+        });
+        if self.defect == Defect::MigrationHangs {
+            // The next release waits for it.
+            job["timeout"] = json!("20s");
+        }
+        job
     }
 
     fn worker(self) -> Value {

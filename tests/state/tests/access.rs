@@ -2,10 +2,16 @@
 
 use super::golden::pin_snapshot;
 use super::*;
+use crate::limits::{BROWSER_SESSION_MS, ENDED_SESSIONS_KEPT};
 use crate::model::access::{
-    ApiToken, Authority, Digest, JoinToken, MemberId, MemberRole, Permission, Role,
+    ApiToken, Authority, BrowserSession, Digest, JoinToken, MemberId, MemberRole, Permission, Role,
 };
+use crate::model::name::TokenName;
+use crate::model::project::SettingsPatch;
+use crate::model::role::{RoleBinding, Subject};
 use crate::state::access::AccessChange;
+use crate::state::projects::ProjectChange;
+use crate::state::roles::RoleChange;
 
 fn change(change: AccessChange) -> Command {
     Command::ChangeAccess(Box::new(change))
@@ -100,6 +106,7 @@ pub(super) fn arb_change() -> impl Strategy<Value = Command> {
         (0..3_u8).prop_map(|name| change(AccessChange::RevokeToken {
             name: format!("t{name}").parse().unwrap()
         })),
+        (0..3_u8, 0..3_u64).prop_map(|(name, at)| end_session(&format!("t{name}"), at)),
         (0..3_u64).prop_map(found),
         (0..3_u8, 0..2_u8).prop_map(|(node, key)| by_secret(&format!("n{node}"), key)),
         (5..8_u8).prop_map(declare),
@@ -443,4 +450,79 @@ fn a_declared_token_ends_the_previous_one_and_never_returns() {
     let other = change(AccessChange::CreateToken { token: token("ci", 4), replace: false });
     assert!(message(&run(&mut state, [declare(3), other, declare(4)])[2]).contains("token ci"));
     assert_eq!(valid(&state), [false, false, true]);
+}
+
+#[test]
+fn a_new_token_has_no_role_of_a_revoked_one_with_its_name() {
+    let new = |name: &str, secret| {
+        let token = ApiToken { role: None, project: None, ..token(name, secret) };
+        change(AccessChange::CreateToken { token, replace: false })
+    };
+    let names = || ["ci", "other"].map(|name| name.parse::<TokenName>().unwrap());
+    for is_upgraded in [false, true] {
+        let mut state = of_format(5);
+        let members = names().map(|name| (name, Some(Role::Developer))).into();
+        let edit = SettingsPatch { members, ..SettingsPatch::default() }.into();
+        let create = ProjectChange::Create { edit, inactive: false, by: "ann".into() };
+        let shop = Command::ChangeProject { project: "shop".parse().unwrap(), change: create };
+        let bindings = names().map(|name| {
+            let (subject, role) = (Subject::Token(name), "viewer".parse().unwrap());
+            Command::from(RoleChange::Bind(RoleBinding { subject, role, project: None }))
+        });
+        assert_eq!(codes(&run(&mut state, [new("ci", 1), new("other", 2), shop])), [None; 3]);
+        assert_eq!(codes(&run(&mut state, bindings)), [None; 2]);
+        if is_upgraded {
+            upgrade(&mut state);
+        }
+        let revoke = change(AccessChange::RevokeToken { name: "ci".parse().unwrap() });
+        assert_eq!(codes(&run(&mut state, [revoke, new("ci", 3)])), [None; 2]);
+        let read = snapshot::read(&mut bytes_of(&state).as_slice()).unwrap();
+        for state in [state, read] {
+            let held = names().map(|name| {
+                let is_member =
+                    state.projects().memberships(&name).is_some_and(|of| !of.is_empty());
+                let subject = Subject::Token(name);
+                [is_member, state.roles().bindings().any(|one| one.subject == subject)]
+            });
+            assert_eq!(held, [[!is_upgraded; 2], [true; 2]]);
+        }
+    }
+}
+
+fn session(opened_at: u64) -> BrowserSession {
+    BrowserSession { opened_at: Timestamp(opened_at), id: 7 }
+}
+
+pub(super) fn end_session(token: &str, opened_at: u64) -> Command {
+    change(AccessChange::EndSession { token: token.parse().unwrap(), session: session(opened_at) })
+}
+
+fn has_logged_out(state: &State, token: &str, opened_at: u64) -> bool {
+    state.access().has_logged_out(&token.parse().unwrap(), session(opened_at))
+}
+
+#[test]
+fn a_logout_ends_one_session_and_is_kept_until_that_has_expired() {
+    assert!(end_session("ann", 2).format() > 5);
+    let mut state = State::newest();
+    assert_eq!(codes(&run(&mut state, [end_session("ann", 2), end_session("ann", 2)])), [None; 2]);
+    let mut state = snapshot::read(&mut bytes_of(&state).as_slice()).unwrap();
+    assert_eq!([1, 2, 3].map(|at| has_logged_out(&state, "ann", at)), [false, true, false]);
+    assert!(!has_logged_out(&state, "bob", 2));
+    for (at, is_kept) in [(BROWSER_SESSION_MS + 1, true), (BROWSER_SESSION_MS + 2, false)] {
+        let stamp = Stamp { index: state.stamp().index + 1, at: Timestamp(at) };
+        state.apply(stamp, &end_session("bob", at).into()).reply.unwrap();
+        assert_eq!(has_logged_out(&state, "ann", 2), is_kept);
+    }
+}
+
+#[test]
+fn no_session_returns_after_more_logouts_than_are_kept() {
+    let mut state = State::newest();
+    let ended = Vec::from_iter((1..=ENDED_SESSIONS_KEPT as u64 + 2).map(|number| 10 * number));
+    run(&mut state, ended.iter().map(|at| end_session("ann", *at)));
+    let state = snapshot::read(&mut bytes_of(&state).as_slice()).unwrap();
+    assert!(ended.iter().all(|at| has_logged_out(&state, "ann", *at)));
+    // Open sessions end only if they are older than one that is no longer listed.
+    assert_eq!([15, 25].map(|at| has_logged_out(&state, "ann", at)), [true, false]);
 }

@@ -3,8 +3,9 @@
 use proptest::prelude::*;
 
 use super::golden::pin_snapshot;
-use super::{bytes_of, run};
+use super::{bytes_of, of_format, run};
 use crate::budgets::AccountId;
+use crate::format::{FORMAT, FORMAT_MIN};
 use crate::limits::COPIED_VARIABLES_MAX;
 use crate::model::preview::PreviewSpec;
 use crate::model::source::{SourceId, SourceSpec};
@@ -55,6 +56,30 @@ fn a_preview_that_is_restored_after_its_end_is_an_ordinary_project() {
         }
         bytes
     });
+}
+
+#[test]
+fn a_preview_gets_the_variables_of_its_sources_project_only_if_that_was_named() {
+    for (format, own_variables, copied) in
+        [(FORMAT_MIN, false, 1), (FORMAT, false, 0), (FORMAT, true, 1)]
+    {
+        let mut state = of_format(format);
+        let previews = Some(PreviewSpec { limit: 1, own_variables, ..PreviewSpec::default() });
+        let put = SourceAction::Put(SourceSpec { previews, ..SourceSpec::default() }.into());
+        let put = put.on(&parent());
+        assert_eq!(put.format(), if own_variables { FORMAT } else { FORMAT_MIN });
+        let variable = Command::PutVariable {
+            project: parent().project,
+            path: "db".parse().unwrap(),
+            value: Vec::new(),
+            if_index: None,
+        };
+        run(&mut state, [put, variable]);
+        let epoch = state.sources().get(&parent()).unwrap().epoch;
+        run(&mut state, changes(epoch).drain(1..3));
+        let (own, _) = state.preview(&parent(), "pr/1").unwrap();
+        assert_eq!(state.layers().of_project(&own.project).count(), copied, "{format}");
+    }
 }
 
 #[test]

@@ -9,7 +9,7 @@ use super::{bytes_of, id, of_format, run, service};
 use crate::model::source::{SourceCommit, SourceId, SourceSpec, SyncRecord, SyncState};
 use crate::sources::{ItemContent, ItemWrite, SourceAction, SyncFence, SyncStep};
 use crate::testing;
-use crate::{Command, State, format, snapshot};
+use crate::{Command, Request, State, format, snapshot};
 
 /// Puts a source (0), syncs a commit in `epoch` (1 to 4), and four ways to interrupt that.
 pub(super) fn changes(epoch: u64) -> Vec<Command> {
@@ -66,6 +66,26 @@ fn a_sync_writes_nothing_after_a_commit_a_new_leader_a_suspension_or_a_removal()
         let late = run(&mut state, changes(3).drain(2..5));
         assert!(late.iter().all(|one| one.reply.is_err()), "{interruption}");
     }
+}
+
+#[test]
+fn a_put_that_has_missed_another_is_refused() {
+    let id = SourceId::parse_relative(&Default::default(), "shop").unwrap();
+    let put = |path: &str, revision| {
+        let spec = SourceSpec { path: path.into(), ..SourceSpec::default() };
+        SourceAction::Put(spec.into()).on_revision(&id, Some(revision))
+    };
+    let revision = |state: &State| state.sources().get(&id).unwrap().revision;
+    assert_eq!(revision(&play(of_format(format::FORMAT_MIN), &[0])), 0);
+    assert_eq!(put("a", 0).format(), format::FORMAT);
+
+    let mut state = after(&[0]);
+    let read = revision(&state);
+    let applied = run(&mut state, [put("a", read), put("b", read)]);
+    assert!(applied[0].reply.is_ok() && applied[1].reply.is_err());
+    assert_eq!(state.sources().get(&id).unwrap().spec.path, "a");
+    let fingerprint = |at| Request::idempotent("key".into(), put("a", at)).unwrap().fingerprint;
+    assert_eq!(fingerprint(read), fingerprint(revision(&state)));
 }
 
 #[test]

@@ -1,12 +1,12 @@
-//! Notes on a service that is restarted, killed or unreachable where its file does not say so, each
+//! Notes on a service that is restarted or unreachable where its file does not say so, each
 //! with the key that avoids it. They are taken from the finished job, which includes `x-orch`.
 
 use super::keys::ServiceNotes;
-use crate::model::job::{HealthCheck, JobKind, JobSpec, UpdateStrategy};
+use crate::model::job::{JobKind, JobSpec, UpdateStrategy};
 use crate::tree::{Entry, Node, Value};
 
 pub(super) fn note(service: &Entry, job: &JobSpec, notes: &mut ServiceNotes) {
-    let all = [restart(service, job), killing_check(job), update_outage(service, job)];
+    let all = [restart(service, job), update_outage(service, job)];
     for text in all.into_iter().flatten() {
         notes.add(&service.key, text);
     }
@@ -22,22 +22,6 @@ fn restart(service: &Entry, job: &JobSpec) -> Option<String> {
     let text = "a service without restart is started again if it fails, unlike in Compose; avoid \
                 with restart: \"no\"";
     Some(text.to_owned())
-}
-
-fn killing_check(job: &JobSpec) -> Option<String> {
-    let task = job.tasks.first()?;
-    let (check, key) = match (&task.healthcheck, &task.options.image_check) {
-        (Some(check), _) if check.retries != HealthCheck::UNLIMITED => {
-            let retries = check.retries;
-            let keys = format!("retries: unlimited, unhealthy_after: {retries}");
-            ("healthcheck", format!("x-orch: {{ healthcheck: {{ {keys} }} }}"))
-        }
-        (None, Some(_)) => {
-            ("image's check, if it has one,", "healthcheck: { disable: true }".to_owned())
-        }
-        _ => return None,
-    };
-    Some(format!("a service that fails its {check} is killed, unlike in Compose; avoid with {key}"))
 }
 
 fn update_outage(service: &Entry, job: &JobSpec) -> Option<String> {

@@ -30,7 +30,7 @@ pub(crate) const EXPOSE: &[Key] = &[
     key("sticky", "HTTP: true keeps a client at its replica, by a cookie [default: false]"),
     key(
         "redirect_to_https",
-        "HTTP: true answers requests without TLS with a redirect [default: false]",
+        "HTTP: true answers requests without TLS with a redirect [default: true with auth]",
     ),
     key(
         "priority",

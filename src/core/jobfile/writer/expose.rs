@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::{duration, one_or_list, put, put_unless_empty};
-use crate::model::expose::{Balance, ExposeSpec, Mode, ServicePort};
+use crate::model::expose::{AuthTransport, Balance, ExposeSpec, Mode, ServicePort};
 use crate::model::resources::ByteSize;
 use crate::model::route_rules::{RouteAuth, RouteRules, Upstream, UserSource};
 
@@ -25,6 +25,9 @@ pub(super) fn expose(exposed: &ExposeSpec) -> Value {
     }
     put_unless_empty(&mut map, "sticky", json!(exposed.sticky));
     put_unless_empty(&mut map, "redirect_to_https", json!(exposed.redirect_to_https));
+    if exposed.auth_transport == Some(AuthTransport::Any) {
+        put(&mut map, "redirect_to_https", json!(false));
+    }
     if exposed.priority > 0 {
         put(&mut map, "priority", json!(exposed.priority));
     }

@@ -7,6 +7,17 @@ use crate::model::expression::{Scope, script, text};
 use crate::model::job::{JobSpec, TaskRuntime, TaskSpec};
 use crate::validate::{image_problem, path_problem};
 
+/// The command that runs a script with `pipefail`, if a shell has that. Debian 12's `sh` lacks it;
+/// with these options, bash runs a script as that does.
+const PIPEFAIL_SHELL: [&str; 4] = [
+    "/bin/sh",
+    "-c",
+    "/bin/sh -o pipefail -c : 2>/dev/null && exec /bin/sh -e -o pipefail -c \"$1\"; \
+     command -v bash >/dev/null && exec bash --posix -O xpg_echo -e -o pipefail -c \"$1\" \"$0\"; \
+     exec /bin/sh -e -c \"$1\"",
+    "/bin/sh",
+];
+
 impl TaskStep {
     /// Visits every text of its task that may have expressions, with the name of its field.
     ///
@@ -77,7 +88,8 @@ impl TaskStep {
                 && !task.options.step.service
             {
                 let filled = script::fill(run, scope).map_err(|error| format!("run {error}"))?;
-                task.entrypoint = Some(Self::SHELL.map(str::to_owned).to_vec());
+                let shell: &[&str] = if self.pipefail { &PIPEFAIL_SHELL } else { &Self::SHELL };
+                task.entrypoint = Some(shell.iter().map(|word| (*word).to_owned()).collect());
                 task.command = vec![filled.0];
                 task.environment.extend(filled.1);
             }

@@ -5,7 +5,7 @@ use crate::state::JobOutcome;
 
 fn runs(completions: u32) -> JobSpec {
     let parallelism = completions;
-    job("bills", JobKind::Batch { timeout: None, completions, parallelism, retries: 0 })
+    job("bills", JobKind::Batch { timeout: None, completions, parallelism, retries: 1 })
 }
 
 fn outcome(cluster: &Cluster) -> Option<JobOutcome> {

@@ -96,7 +96,7 @@ fn a_rollout_does_not_end_what_is_not_ready_for_a_moment() {
 #[test]
 fn what_is_complete_does_not_run_again_when_its_node_is_removed_or_another_comes_back() {
     let mut cluster = Cluster::new(4);
-    let kind = JobKind::Batch { timeout: None, completions: 3, parallelism: 3, retries: 0 };
+    let kind = JobKind::Batch { timeout: None, completions: 3, parallelism: 3, retries: 1 };
     cluster.submit(job("bills", kind));
     cluster.settle();
     let first = Allocation::clone(cluster.running("bills")[0]);

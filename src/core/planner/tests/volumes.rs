@@ -2,6 +2,7 @@
 
 mod backups;
 mod dead_engines;
+mod degraded;
 mod first_copies;
 mod handovers;
 mod history;

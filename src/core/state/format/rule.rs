@@ -311,5 +311,9 @@ rules! {
         RevokedRoles,
         /// The state records the sessions of browsers that have logged out.
         EndedSessions,
+        /// A preview gets the variables of another project only if its source asks for that.
+        PreviewVariables,
+        /// A changed file gets `pipefail` in its scripts, and HTTPS for its routes with `auth`.
+        FileDefaults,
     }
 }

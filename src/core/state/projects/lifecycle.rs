@@ -160,7 +160,8 @@ impl ApplyContext<'_> {
             )),
             ProjectChange::Create { edit, inactive, by } => self.create(name, edit, *inactive, by),
             ProjectChange::CreateLike { like, edit, inactive, by } => {
-                self.create_like(name, like, edit, *inactive, by)
+                let template = super::Template { project: like, with_variables: true };
+                self.create_like(name, template, edit, *inactive, by)
             }
             ProjectChange::Set(edit) => self.set(known?, edit),
             ProjectChange::Start => self.start(known?),

@@ -13,22 +13,30 @@ use crate::policies::PolicyChange;
 use crate::variables::VariableTable;
 use crate::{ApplyContext, Command, Rejected, RejectedCode, codec, cost};
 
+/// The project that a new one is copied from.
+#[derive(Clone, Copy)]
+pub(crate) struct Template<'a> {
+    pub(crate) project: &'a ProjectName,
+    pub(crate) with_variables: bool,
+}
+
 impl ApplyContext<'_> {
     pub(crate) fn create_like(
         &mut self,
         name: &ProjectName,
-        like: &ProjectName,
+        from: Template<'_>,
         edit: &SettingsPatch,
         inactive: bool,
         by: &str,
     ) -> Result<(), Rejected> {
+        let like = from.project;
         let template = self.state.projects.get(like);
         let template = template.filter(|one| one.state != ProjectState::Deleting);
         let template = template.ok_or_else(|| Rejected::not_found("project", like))?;
         let settings = self.apply_edit(&template.settings, edit)?;
         self.work.add(work::of(&settings));
         self.state.check_guarantee(&ProjectSettings::default(), &settings)?;
-        let (variables, policies) = self.copy_configuration(name, like)?;
+        let (variables, policies) = self.copy_configuration(name, from)?;
         self.atomically(|change| {
             let create = ProjectChange::Create { edit: Box::default(), inactive, by: by.into() };
             change.change_project(name, &create)?;
@@ -43,11 +51,11 @@ impl ApplyContext<'_> {
         })
     }
 
-    /// The variables and policies of `like` as those of `name`, if one log entry can write them.
+    /// The variables and policies of a template as those of `name`, if one log entry can write them.
     fn copy_configuration(
         &self,
         name: &ProjectName,
-        like: &ProjectName,
+        Template { project: like, with_variables }: Template<'_>,
     ) -> Result<(VariableTable, Vec<Arc<Policy>>), Rejected> {
         let mut variables = VariableTable::default();
         let mut policies = Vec::new();
@@ -64,7 +72,8 @@ impl ApplyContext<'_> {
             );
             Err(Rejected::new(RejectedCode::TooLarge, message))
         };
-        for (position, ((layer, path), one)) in self.state.variables.of_project(like).enumerate() {
+        let copied = self.state.variables.of_project(like).take_while(|_| with_variables);
+        for (position, ((layer, path), one)) in copied.enumerate() {
             count(position, one.value.len())?;
             let layer = match layer {
                 Layer::Job(job) => {

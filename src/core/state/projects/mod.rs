@@ -10,6 +10,7 @@ mod backup;
 mod shares;
 mod table;
 
+pub(crate) use self::like::Template;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::admission::SpecOrigin;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{Source, SourceAction, SourceChange};
 use crate::cluster_limits::ClusterLimit;
-use crate::format::Rule;
+use crate::format::{FORMAT_MIN, Rule};
 use crate::limits::{MESSAGE_BYTES_MAX, PROJECT_SOURCES_MAX, SOURCE_HISTORY_KEPT, SOURCES_MAX};
 use crate::model::access::Role;
 use crate::model::role::{RoleBinding, Subject};
@@ -22,11 +22,28 @@ impl Change for SourceChange {
         "change_source"
     }
 
+    fn format(&self) -> u32 {
+        let has_own_variables = matches!(&self.action, SourceAction::Put(spec)
+            if spec.previews.as_ref().is_some_and(|previews| previews.own_variables));
+        if has_own_variables || self.if_revision.is_some() {
+            Rule::PreviewVariables.format()
+        } else {
+            FORMAT_MIN
+        }
+    }
+
     fn base_work(&self, _: &State) -> u64 {
         cost::JOB + work::of(self)
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> Result<Reply, Rejected> {
+        let revision = context.state.sources.get(&self.id).map_or(0, |source| source.revision);
+        if self.if_revision.is_some_and(|expected| expected != revision) {
+            return Err(conflict(format!(
+                "source {} was changed by another request; nothing was changed, so try again",
+                self.id
+            )));
+        }
         context.change_source(&self.id, &self.action)
     }
 }
@@ -181,6 +198,9 @@ impl ApplyContext<'_> {
             )));
         }
         source.revoked = None;
+        if self.state.has(Rule::PreviewVariables) {
+            source.revision = self.stamp.index;
+        }
         let old = std::mem::replace(&mut source.spec, spec.clone());
         if (&old.url, &old.reference, &old.after) != (&spec.url, &spec.reference, &spec.after) {
             (source.head, source.hold) = (None, None);

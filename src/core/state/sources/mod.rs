@@ -34,6 +34,9 @@ use crate::model::time::Millis;
 pub struct SourceChange {
     pub id: SourceId,
     pub action: SourceAction,
+    /// Refuses the change unless this is the [`Source::revision`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub if_revision: Option<u64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -106,6 +109,11 @@ pub enum SyncStep {
 impl SourceAction {
     /// The command that does this to a source.
     pub fn on(self, id: &SourceId) -> Command {
-        Command::ChangeSource(Box::new(SourceChange { id: id.clone(), action: self }))
+        self.on_revision(id, None)
+    }
+
+    /// Like [`Self::on`], for an action that was derived from the settings of this revision.
+    pub fn on_revision(self, id: &SourceId, if_revision: Option<u64>) -> Command {
+        Command::ChangeSource(Box::new(SourceChange { id: id.clone(), action: self, if_revision }))
     }
 }

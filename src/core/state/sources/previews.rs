@@ -11,12 +11,13 @@ use serde::{Deserialize, Serialize};
 
 use super::change::conflict;
 use super::{Source, SourceAction};
+use crate::format::Rule;
 use crate::limits::PREVIEW_BRANCHES_MAX;
 use crate::model::preview::{PreviewBranch, PreviewOrigin, project_name};
 use crate::model::source::{SourceId, SourceSpec};
 use crate::model::time::Timestamp;
 use crate::model::work;
-use crate::projects::ProjectChange;
+use crate::projects::{ProjectChange, Template};
 use crate::{ApplyContext, Rejected, Reply, State, cost};
 
 /// A step of the leader.
@@ -81,24 +82,30 @@ impl Source {
         Some(self.branches.get(branch)?.since? + self.spec.previews.as_ref()?.lifetime)
     }
 
+    /// Refuses a preview, which only its parent may put or remove.
+    pub fn check_not_preview(&self, id: &SourceId) -> Result<(), Rejected> {
+        let Some(origin) = &self.spec.preview_of else { return Ok(()) };
+        Err(conflict(format!(
+            "source {id} is a preview of {}; change that source, or delete the preview: \
+             orch project delete {} --cascade",
+            origin.parent, id.project
+        )))
+    }
+
     /// What a caller's action means for previews; refuses those that only a parent may take.
     pub(super) fn prepare_previews(
         &mut self,
         id: &SourceId,
         action: &SourceAction,
     ) -> Result<(), Rejected> {
-        match (action, &self.spec.preview_of) {
-            (SourceAction::Put(_) | SourceAction::Remove, Some(origin)) => {
-                return Err(conflict(format!(
-                    "source {id} is a preview of {}; change that source, or delete the preview: \
-                     orch project delete {} --cascade",
-                    origin.parent, id.project
-                )));
-            }
-            (SourceAction::Put(spec), _) if spec.previews.is_none() => {
+        if matches!(action, SourceAction::Put(_) | SourceAction::Remove) {
+            self.check_not_preview(id)?;
+        }
+        match action {
+            SourceAction::Put(spec) if spec.previews.is_none() => {
                 (self.branches, self.branches_error) = (Arc::default(), None);
             }
-            (SourceAction::Put(_) | SourceAction::Request(_), _) => {
+            SourceAction::Put(_) | SourceAction::Request(_) => {
                 Arc::make_mut(&mut self.branches).values_mut().for_each(|one| one.error = None);
             }
             _ => {}
@@ -183,7 +190,10 @@ impl ApplyContext<'_> {
         }
         let max = self.state.projects.get(like).map(|template| template.settings.max.clone());
         let edit = previews.settings(&max.unwrap_or_default(), format!("Preview of {branch}"));
-        self.create_like(name, like, &edit, false, &format!("source:{parent}"))?;
+        let with_variables = previews.named_template(&parent.project).is_some()
+            || !self.state.has(Rule::PreviewVariables);
+        let template = Template { project: like, with_variables };
+        self.create_like(name, template, &edit, false, &format!("source:{parent}"))?;
         self.execute(&SourceAction::Put(Arc::new(own)).on(id)).map(drop)
     }
 }

@@ -92,9 +92,16 @@ pub struct Source {
     /// The runs of earlier commits that callers have retried since the last commit or its deployment.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub retried: BTreeSet<RunId>,
+    /// The log index of the last change of `spec`; 0 if that was before format 6.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub revision: u64,
     /// Rows of their own in a snapshot.
     #[serde(skip)]
     pub items: OrdMap<ItemKey, OwnedItem>,
+}
+
+fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 impl Source {

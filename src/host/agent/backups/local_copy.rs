@@ -1,4 +1,4 @@
-//! The copies that a backup uploads, in `backups` of the data directory while it runs.
+//! The copies that a backup or `orch volume save` reads, in `backups` of the data directory.
 
 use std::fs::{self, File};
 use std::io;
@@ -84,12 +84,13 @@ pub(super) fn prepare(top: &Path, sources: &[PathBuf]) -> io::Result<Vec<PathBuf
 pub(super) async fn early_passes(
     top: &Path,
     copies: Vec<LocalCopy>,
-    max: Millis,
+    max: Option<Millis>,
     cancel: &CancellationToken,
 ) -> Result<Vec<LocalCopy>, RuntimeError> {
     let slowest =
         |copies: &[LocalCopy]| copies.iter().map(LocalCopy::scan_time).max().unwrap_or_default();
     let mut copies = pass(top, copies, None, cancel).await?;
+    let Some(max) = max else { return pass(top, copies, None, cancel).await };
     for _ in 0..2 {
         copies = pass(top, copies, None, cancel).await?;
         if slowest(&copies) / ESTIMATE_MARGIN <= max.as_duration() {

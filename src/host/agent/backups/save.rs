@@ -1,11 +1,12 @@
 //! Saves volumes as they are at one moment. Their tasks are paused only for the last pass of a local
-//! copy, and never for longer than the leader says.
+//! copy, and for a backup never for longer than the leader says.
 
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use orch_copier::LocalCopy;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -13,17 +14,20 @@ use tokio_util::sync::CancellationToken;
 
 use super::{PendingWorker, failed, local_copy};
 use crate::agent::docker::ContainerPause;
+use crate::agent::engine_access::VolumeAccess;
 use crate::agent::locks::{self, LockKey};
 use crate::agent::pause_guard::pause_timeout;
 use crate::agent::probe::Suspension;
+use crate::agent::runtime::{Runtime, RuntimeError};
 use crate::agent::sessions::{AgentSession, SessionFailure};
 use crate::agent::simulated_volumes::SimulatedVolumes;
 use crate::agent::volume_staging::exchanged_volume;
-use crate::agent::volume_store::blocking;
+use crate::agent::volume_store::{VolumeStore, blocking};
 use crate::env::fault;
 use crate::model::backup::BackupItemKind;
 use crate::model::time::Millis;
 use crate::model::volume::VolumeIdentity;
+use crate::rpc::AgentErrorCode;
 use crate::rpc::backup::{WorkerReply, WorkerTask};
 
 /// How often the agent notes during a pause that it runs.
@@ -70,14 +74,9 @@ pub(super) async fn run(
             group.directories().await?;
             return Ok(reply);
         };
-        let watch = async {
-            worker.output.closed().await;
-            group.cancel.cancel();
-            std::future::pending().await
-        };
         let pause = tokio::select! {
-            pause = group.copy(&top, directories, max_pause) => pause?,
-            never = watch => never,
+            pause = group.copy(&top, directories, Some(max_pause)) => pause?,
+            never = group.cancel_with(&worker.output) => never,
         };
         // A disk may have been unmounted during the last pass.
         group.directories().await?;
@@ -90,11 +89,85 @@ pub(super) async fn run(
     saved
 }
 
+/// A volume as it was at one moment, for `orch volume save`. Has to be removed.
+pub(crate) struct VolumeCopy {
+    top: PathBuf,
+    pub(crate) path: PathBuf,
+}
+
+impl VolumeCopy {
+    /// The inner error says why there can be no copy, so that the volume itself has to be read.
+    /// Ends early when the receiver of `output` is dropped, and must not be dropped itself.
+    ///
+    /// The pause has no limit, since the alternative is a longer one.
+    pub(crate) async fn make(
+        session: &AgentSession,
+        name: &str,
+        is_process: bool,
+        output: &mpsc::Sender<Bytes>,
+    ) -> Result<Result<Self, String>, SessionFailure> {
+        let access = session.volume_access().await?;
+        let (runtime, store) = runtime_of(&access, is_process)?;
+        let found = exchanged_volume(runtime, &access.owner, name).await?;
+        let found =
+            found.ok_or_else(|| SessionFailure::not_found(format!("volume {name} not found")))?;
+        if found.has_driver {
+            return Ok(Err("a volume with a driver or options can't be copied first".to_owned()));
+        }
+        let mut directories = match store.directory(Some(name)).await {
+            Ok(directory) => vec![directory.path],
+            Err(RuntimeError::Refused(_)) => {
+                let why = "its agent can't reach the volume's directory to copy it first; run the \
+                           agent as root on the host of its engine";
+                return Ok(Err(why.to_owned()));
+            }
+            Err(error) => return Err(error.into()),
+        };
+        let group = VolumeGroup {
+            session,
+            names: vec![name.to_owned()],
+            identities: vec![VolumeIdentity(found.identity)],
+            is_process,
+            cancel: CancellationToken::new(),
+            simulated: None,
+        };
+        let top = local_copy::new_path(&access.data_dir);
+        let copied = tokio::select! {
+            copied = group.copy(&top, &mut directories, None) => copied,
+            never = group.cancel_with(output) => Ok(never),
+        };
+        // A disk may have been unmounted during a pass.
+        let failed = match (group.directories().await, copied) {
+            (Ok(_), Ok(_)) => return Ok(Ok(Self { top, path: directories.remove(0) })),
+            (Ok(_), Err(SessionFailure(AgentErrorCode::Failed, why))) if !output.is_closed() => {
+                Ok(Err(why))
+            }
+            (Err(failure), _) | (_, Err(failure)) => Err(failure),
+        };
+        local_copy::remove(top).await;
+        failed
+    }
+
+    pub(crate) async fn remove(self) {
+        local_copy::remove(self.top).await;
+    }
+}
+
+fn runtime_of(
+    access: &VolumeAccess,
+    is_process: bool,
+) -> Result<(&dyn Runtime, &dyn VolumeStore), SessionFailure> {
+    let kind = if is_process { "process" } else { "docker" };
+    let both = access.runtimes.get(kind).and_then(|one| Some((&**one, one.volume_store()?)));
+    both.ok_or_else(|| failed(format!("its {kind} runtime is not available")))
+}
+
 /// If the agent has stood still for most of a pause that fails, a longer limit is not the remedy.
 async fn explain_stall(
-    max: Millis,
+    max: Option<Millis>,
     pause: impl Future<Output = Result<Millis, SessionFailure>>,
 ) -> Result<Millis, SessionFailure> {
+    let Some(max) = max else { return pause.await };
     let mut pause = pin!(pause);
     let mut stall = Duration::ZERO;
     loop {
@@ -116,16 +189,20 @@ async fn explain_stall(
 }
 
 impl VolumeGroup<'_> {
+    /// Cancels the copy when the receiver of `output` is dropped. Never returns.
+    async fn cancel_with(&self, output: &mpsc::Sender<Bytes>) -> Millis {
+        output.closed().await;
+        self.cancel.cancel();
+        std::future::pending().await
+    }
+
     /// Fails unless each volume is the one that the cluster knows.
     async fn directories(&self) -> Result<Vec<PathBuf>, SessionFailure> {
         let access = self.session.volume_access().await?;
-        let kind = if self.is_process { "process" } else { "docker" };
-        let both = access.runtimes.get(kind).and_then(|one| Some((one, one.volume_store()?)));
-        let (runtime, store) =
-            both.ok_or_else(|| failed(format!("its {kind} runtime is not available")))?;
+        let (runtime, store) = runtime_of(&access, self.is_process)?;
         let mut directories = Vec::new();
         for (name, expected) in self.names.iter().zip(&self.identities) {
-            let found = exchanged_volume(&**runtime, &access.owner, name).await?;
+            let found = exchanged_volume(runtime, &access.owner, name).await?;
             if found.is_none_or(|it| {
                 it.has_driver || expected.differs_from(&VolumeIdentity(it.identity))
             }) {
@@ -146,7 +223,7 @@ impl VolumeGroup<'_> {
         &self,
         top: &Path,
         directories: &mut Vec<PathBuf>,
-        max: Millis,
+        max: Option<Millis>,
     ) -> Result<Vec<LocalCopy>, SessionFailure> {
         let path = top.to_owned();
         let sources = directories.clone();
@@ -161,7 +238,7 @@ impl VolumeGroup<'_> {
         &self,
         top: &Path,
         directories: &mut Vec<PathBuf>,
-        max: Millis,
+        max: Option<Millis>,
     ) -> Result<Millis, SessionFailure> {
         let copies = match self.simulated {
             Some(_) => Vec::new(),
@@ -185,6 +262,10 @@ impl VolumeGroup<'_> {
         let until_read = async |since: Instant| {
             let (last, mut read) = mpsc::channel(1);
             let _ = begin.send(last);
+            let Some(max) = max else {
+                read.recv().await;
+                return Ok(());
+            };
             timeout_at(since + max.as_duration(), read.recv()).await.map(drop).map_err(|_| {
                 self.cancel.cancel();
                 SessionFailure::from(pause_timeout(max))
@@ -198,7 +279,7 @@ impl VolumeGroup<'_> {
     /// No task starts on the volumes meanwhile.
     async fn while_paused(
         &self,
-        max: Millis,
+        max: Option<Millis>,
         work: impl AsyncFnOnce(Instant) -> Result<(), SessionFailure>,
     ) -> Result<Millis, SessionFailure> {
         let mut guards = Vec::new();
@@ -219,7 +300,7 @@ impl VolumeGroup<'_> {
             for name in &self.names {
                 operations.push(self.session.volume_operation(name.clone(), String::new()).await?);
             }
-            let mut pause = ContainerPause::prepare(&operations, true, Some(max)).await?;
+            let mut pause = ContainerPause::prepare(&operations, true, max).await?;
             let since = Instant::now();
             let done = async {
                 pause.begin().await?;
@@ -233,7 +314,7 @@ impl VolumeGroup<'_> {
         let runtime = access.process_runtime()?;
         let tasks = access.lock_tasks(&self.names, &mut guards).await;
         let _suspensions = Vec::from_iter(tasks.iter().map(|key| Suspension::begin(key.alloc)));
-        let mut pause = runtime.prepare_pause(&tasks, Some(max)).await?;
+        let mut pause = runtime.prepare_pause(&tasks, max).await?;
         let since = Instant::now();
         let done = async {
             pause.begin().await?;

@@ -65,7 +65,7 @@ impl EventLoop {
         let events = self.events.clone();
         let watching = match spec.options.image_check.clone() {
             Some(settings) if kind == CheckKind::Liveness => {
-                tokio::spawn(probe::watch_image(target, settings, events))
+                tokio::spawn(probe::watch_image(target, settings, spec.is_compose(), events))
             }
             _ => tokio::spawn(probe::watch(target, probe::checks(spec, kind), events)),
         };

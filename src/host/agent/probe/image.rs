@@ -16,6 +16,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 pub(crate) async fn watch_image(
     target: ProbeTarget,
     settings: ImageCheck,
+    is_compose: bool,
     events: mpsc::Sender<Event>,
 ) {
     // Checks are started again when the runtime answers.
@@ -23,7 +24,9 @@ pub(crate) async fn watch_image(
     loop {
         match runtime.image_check(&target.handle).await {
             Ok(Some(check)) => {
-                return watch(target, vec![settings.applied_to(check)], events).await;
+                let check = settings.applied_to(check);
+                let check = if is_compose { check.as_in_compose() } else { check };
+                return watch(target, vec![check], events).await;
             }
             Ok(None) => break,
             Err(_) => tokio::time::sleep(RETRY_DELAY).await,

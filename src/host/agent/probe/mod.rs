@@ -68,7 +68,11 @@ pub(super) fn checks(task: &TaskSpec, kind: CheckKind) -> Vec<HealthCheck> {
         CheckKind::Liveness => (&task.healthcheck, &task.options.healthchecks),
         CheckKind::Readiness => (&task.readiness, &task.options.readiness),
     };
-    first.iter().chain(further).cloned().collect()
+    let all = first.iter().chain(further).cloned();
+    if kind == CheckKind::Liveness && task.is_compose() {
+        return all.map(HealthCheck::as_in_compose).collect();
+    }
+    all.collect()
 }
 
 /// Runs the checks until it is dropped, and reports their common result.

@@ -14,7 +14,9 @@ use super::answer::{QueryContext, QueryOutcome, answer_member};
 use crate::limits::DNS_QUESTION_BYTES_MAX;
 use crate::udp::UdpListener;
 
-/// Delay before binding an address again after a failure.
+/// Delay before binding an address again. The first is short, since the previous server may be about
+/// to close it; each failure doubles it.
+const FIRST_BIND_RETRY_DELAY: Duration = Duration::from_millis(5);
 const BIND_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// How long a TCP connection may be idle.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -27,6 +29,7 @@ const ERROR_RETRY_DELAY: Duration = Duration::from_millis(100);
 pub(super) async fn run(shared: Arc<Shared>, address: SocketAddr, is_bridge: bool) {
     let stop = shared.stop.clone();
     let mut warned = false;
+    let mut delay = FIRST_BIND_RETRY_DELAY;
     loop {
         match open(address, is_bridge) {
             Ok((udp, tcp)) => {
@@ -50,7 +53,7 @@ pub(super) async fn run(shared: Arc<Shared>, address: SocketAddr, is_bridge: boo
             }
         }
         tokio::select! {
-            () = tokio::time::sleep(BIND_RETRY_DELAY) => {}
+            () = tokio::time::sleep(delay) => delay = (2 * delay).min(BIND_RETRY_DELAY),
             () = stop.cancelled() => return,
         }
     }

@@ -16,9 +16,9 @@ use crate::model::cluster_network::topology::NodeTopology;
 /// The names of this node's cluster networks.
 #[derive(Debug, Default)]
 pub(super) struct NetworkNames {
-    topology: Option<Arc<NodeTopology>>,
+    pub(super) topology: Option<Arc<NodeTopology>>,
     /// The members whose containers can use service addresses.
-    with_services: Arc<Mutex<BTreeSet<Ipv4Addr>>>,
+    pub(super) with_services: Arc<Mutex<BTreeSet<Ipv4Addr>>>,
     /// On the node's own address.
     listener: Option<(SocketAddr, AbortOnDropHandle<()>)>,
 }

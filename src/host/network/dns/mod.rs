@@ -8,6 +8,7 @@ mod bridge;
 mod listener;
 mod members;
 mod names;
+mod snapshot;
 mod upstream;
 
 use std::collections::BTreeMap;
@@ -21,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 
 pub use self::answer::{QueryContext, QueryOutcome, answer};
 pub use self::bridge::Bridge;
+pub use self::snapshot::DnsSnapshot;
 use self::upstream::Upstreams;
 pub use self::upstream::{resolver_options, search_domains};
 use crate::clock::SharedClock;

@@ -51,14 +51,14 @@ impl Backend {
     pub(super) fn record_demand(&self) -> bool {
         let Some(meter) = self.counts.traffic.get() else { return false };
         meter.requests.fetch_add(1, Relaxed);
-        self.exposed.on_demand && self.replicas.load().all().next().is_none()
+        self.exposed.on_demand && !self.replicas.load().has_replica()
     }
 
     /// Waits for a replica, for the port's timeout at most.
     pub(super) async fn hold(&self, shared: &Shared) -> Result<(), ForwardError> {
         let meter = self.counts.traffic.get().ok_or(ForwardError::NoReplica)?;
         let before = self.replicas.load_full();
-        if before.all().next().is_some() {
+        if before.has_replica() {
             return Ok(());
         }
         match meter.replicas.receiver_count() {
@@ -67,7 +67,7 @@ impl Backend {
             _ => return Err(ForwardError::NoReplica),
         }
         let mut newest = meter.replicas.subscribe();
-        let ready = newest.wait_for(|pool| pool.all().next().is_some());
+        let ready = newest.wait_for(|pool| pool.has_replica());
         let Ok(Ok(pool)) = timeout(self.exposed.timeout.as_duration(), ready).await else {
             return Err(self.replicas.load().shortage());
         };

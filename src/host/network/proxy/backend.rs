@@ -32,12 +32,24 @@ pub(super) struct ReplicaPool {
     pub(super) share: usize,
     /// Whether a replica was left out because its node has no address.
     pub(super) has_unresolved: bool,
+    /// Whether the replicas are on lost nodes, so that only their answers show that they run.
+    pub(super) is_lost: bool,
 }
 
 impl ReplicaPool {
     /// The error for a request that gets no replica.
     pub(super) fn shortage(&self) -> ForwardError {
         if self.has_unresolved { ForwardError::Unresolved } else { ForwardError::NoReplica }
+    }
+
+    /// Whether a replica's node is lost, and the replica has stopped answering too.
+    fn is_gone(&self, replica: &Replica) -> bool {
+        self.is_lost && replica.is_unreachable.load(Relaxed)
+    }
+
+    /// Whether any replica may answer.
+    pub(super) fn has_replica(&self) -> bool {
+        self.all().any(|replica| !self.is_gone(replica))
     }
 
     pub(super) fn all(&self) -> impl Iterator<Item = &Arc<Replica>> {
@@ -166,7 +178,9 @@ impl Backend {
         }
         // If all are left out, any is better than none.
         picked.or_else(|| {
-            let is_new = |replica: &&Arc<Replica>| !context.failed.contains(&replica.alloc);
+            let is_new = |replica: &&Arc<Replica>| {
+                !context.failed.contains(&replica.alloc) && !replicas.is_gone(replica)
+            };
             let left: Vec<_> = replicas.all().filter(is_new).collect();
             left.get(turn % left.len().max(1)).map(|replica| (*replica).clone())
         })
@@ -260,7 +274,7 @@ mod tests {
             stable: all(usual),
             canaries: all(canaries),
             share,
-            has_unresolved: false,
+            ..ReplicaPool::default()
         };
         backend.replicas.store(Arc::new(replicas));
         Arc::new(backend)
@@ -311,6 +325,23 @@ mod tests {
         let second = backend.replicas.load().stable[1].clone();
         second.record_failure(0, 0, true);
         assert!(ask(&backend, &[], 0).is_some());
+    }
+
+    #[test]
+    fn a_replica_of_a_lost_node_is_asked_while_it_answers() {
+        let backend = backend(Balance::RoundRobin, &[], &[], 0);
+        let only = replica(1);
+        let stable = vec![only.clone()];
+        backend.replicas.store(ReplicaPool { stable, is_lost: true, ..Default::default() }.into());
+        (0..3).for_each(|_| only.record_failure(0, 0, false));
+        assert_eq!(ask(&backend, &[], 0), Some(1));
+        only.record_failure(1, 1, true);
+        assert_eq!(ask(&backend, &[], 1), None);
+        assert!(!backend.replicas.load().has_replica());
+        // It is tried again when its ejection ends.
+        assert_eq!(ask(&backend, &[], 60_000), Some(1));
+        only.record_success();
+        assert!(backend.replicas.load().has_replica());
     }
 
     #[test]

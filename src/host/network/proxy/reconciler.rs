@@ -157,10 +157,14 @@ fn set_replicas(known: &ServiceCatalog, backend: &Backend, others: &[&Backend]) 
     };
     let Some((service, port)) = with_port(backend) else { return };
     let all = others.iter().copied().filter_map(with_port).chain([(service, port)]);
+    let mut all: Vec<_> = all.filter(|(of, _)| !of.replicas.is_empty()).collect();
+    let is_lost = all.iter().all(|(of, _)| of.is_lost);
+    all.retain(|(of, _)| of.is_lost == is_lost);
     let mut usual = Vec::new();
     let mut canaries = Vec::new();
     let mut has_unresolved = false;
-    let all = all.flat_map(|(of, port)| of.replicas.iter().map(move |one| (of, one, port)));
+    let all =
+        all.into_iter().flat_map(|(of, port)| of.replicas.iter().map(move |one| (of, one, port)));
     for (of, replica, port) in all {
         let published = replica.ports.iter().find(|(at, ..)| *at == port);
         let Some((_, number, host)) = published else { continue };
@@ -177,7 +181,7 @@ fn set_replicas(known: &ServiceCatalog, backend: &Backend, others: &[&Backend]) 
         group.push(old.unwrap_or_else(new));
     }
     let share = usize::from(service.canary_share);
-    let now = ReplicaPool { stable: usual, canaries, share, has_unresolved };
+    let now = ReplicaPool { stable: usual, canaries, share, has_unresolved, is_lost };
     backend.replicas.store(Arc::new(now));
     backend.release_held();
 }

@@ -4,7 +4,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
@@ -63,6 +63,8 @@ pub(super) struct Replica {
     /// Start and end of its ejection, in milliseconds since the proxy's start.
     ejected_at: AtomicU64,
     ejected_until: AtomicU64,
+    /// Whether the last attempt could not connect.
+    pub(super) is_unreachable: AtomicBool,
     /// The datagrams since its last reply, and the time of the last one.
     unanswered: AtomicU32,
     asked_at: AtomicU64,
@@ -84,6 +86,7 @@ impl Replica {
             accepted: AtomicU64::new(0),
             failures: AtomicU32::new(0),
             ejected_at: AtomicU64::new(0),
+            is_unreachable: false.into(),
             ejected_until: AtomicU64::new(0),
             unanswered: AtomicU32::new(0),
             asked_at: AtomicU64::new(0),
@@ -101,6 +104,7 @@ impl Replica {
     pub(super) fn record_success(&self) {
         if self.failures.load(Relaxed) > 0 {
             self.failures.store(0, Relaxed);
+            self.is_unreachable.store(false, Relaxed);
             self.ejected_until.store(0, Relaxed);
         }
     }
@@ -115,6 +119,7 @@ impl Replica {
         }
         let failures = if is_gone { (before + 1).max(EJECTION_THRESHOLD) } else { before + 1 };
         self.failures.store(failures, Relaxed);
+        self.is_unreachable.store(is_gone, Relaxed);
         if failures >= EJECTION_THRESHOLD {
             let longer = (failures - EJECTION_THRESHOLD).min(10);
             let out = EJECTION_BASE_MS.saturating_mul(1 << longer).min(EJECTION_CAP_MS);

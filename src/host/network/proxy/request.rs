@@ -23,6 +23,7 @@ use super::private_conns::PrivateConns;
 use super::table::normalize_host;
 use super::timeout_stream::LastRequest;
 use super::{Shared, health};
+use crate::model::expose::AuthTransport;
 use crate::model::expose::Mode;
 
 /// The path prefix of ACME HTTP-01 challenges.
@@ -210,7 +211,15 @@ pub(super) fn redirect(
     if exposed.mode == Mode::Tls && secure {
         return Some(ForwardError::Misdirected.respond(&client.shared, Some(backend), from));
     }
-    let needs_tls = !secure && (exposed.redirect_to_https || exposed.mode == Mode::Tls);
+    // A redirect of what a balancer in front has decrypted would never end. So its header counts
+    // here also without `--trusted-proxy`: a client that lies exposes only its own request.
+    let said = request.headers.get("x-forwarded-proto");
+    let was_tls = said.and_then(|value| value.as_bytes().first_chunk::<5>());
+    let was_tls = was_tls.is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"https"));
+    let is_known = said.is_some() || client.shared.config.https_port != 0;
+    let asks_for_tls = exposed.redirect_to_https
+        || (exposed.auth_transport == Some(AuthTransport::Https) && is_known);
+    let needs_tls = !secure && ((asks_for_tls && !was_tls) || exposed.mode == Mode::Tls);
     let is_alias =
         exposed.rules.redirect_from.iter().any(|alias| alias.as_str() == normalize_host(host));
     if client.port.is_some() || !(needs_tls || is_alias) {

@@ -6,12 +6,13 @@ use clap::{Args, Subcommand};
 use reqwest::Method;
 
 use super::progress::{self, WaitTarget};
+use super::verdict::failed_on_some_nodes;
 use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::model::deployment::DeploymentId;
 use crate::model::name::JobId;
-use crate::observe::status::why_failed;
+use crate::observe::status::{fetch, why_failed};
 use crate::output::format::{age, first_line, job_name, or_dash, printable, until};
 use crate::output::{Cell, Output};
 use crate::target::{JobRef, JobRefError, ProjectFlag};
@@ -54,7 +55,8 @@ enum DeployVerb {
     #[command(after_help = "Examples:
   orch deploy status web        the current status
   orch deploy status web -w     follow it until it ends
-With --wait, the exit code is 0 if the deployment succeeds and 1 if it does not.")]
+With --wait, the exit code is 0 if the deployment succeeds and 1 if it does not, or if a system job
+has failed on some nodes.")]
     Status {
         #[command(flatten)]
         which: DeploymentSelector,
@@ -263,36 +265,48 @@ async fn status(which: &DeploymentSelector, wait: bool, context: &Context) -> Ou
         let failed = failed.map(|failed| format!("\n{}", describe(&failed, &context.output)));
         let text = || with_failures(&row, &context.output) + failed.as_deref().unwrap_or_default();
         context.output.value(&row, text)?;
-        return Ok(if wait { exit_of(&row) } else { context.report_exit() });
+        return if wait { outcome_of(&row, context).await } else { Ok(context.report_exit()) };
     }
-    let wrong =
-        |_| Failure::failed(format!("the server returned an invalid job name: {:?}", row.job));
-    let id = JobId {
-        project: row.project.parse().map_err(wrong)?,
-        name: row.job.parse().map_err(wrong)?,
-    };
     let goal = WaitTarget {
         deployment: Some(row.id.clone()),
         wait_for_promotion: true,
-        ..WaitTarget::new(id, row.version)
+        ..WaitTarget::new(job_of(&row)?, row.version)
     };
     progress::wait(&[goal], None, context).await?;
     let row = read(&row.id, context).await?;
     let output = context.output.at(context.clock.now());
     output.value(&row, || with_failures(&row, &output))?;
-    Ok(exit_of(&row))
+    outcome_of(&row, context).await
+}
+
+fn job_of(row: &DeploymentRow) -> Result<JobId, Failure> {
+    let wrong =
+        |_| Failure::failed(format!("the server returned an invalid job name: {:?}", row.job));
+    Ok(JobId {
+        project: row.project.parse().map_err(wrong)?,
+        name: row.job.parse().map_err(wrong)?,
+    })
 }
 
 fn is_finished(row: &DeploymentRow) -> bool {
     !matches!(row.status, DeploymentState::Running | DeploymentState::Paused)
 }
 
-fn exit_of(row: &DeploymentRow) -> Exit {
+async fn outcome_of(row: &DeploymentRow, context: &Context) -> Outcome {
     match row.status {
-        DeploymentState::Successful => Exit::DONE,
-        DeploymentState::Running | DeploymentState::Paused => Exit::INTERRUPTED,
-        _ => Exit::FAILED,
+        DeploymentState::Successful => {}
+        DeploymentState::Running | DeploymentState::Paused => return Ok(Exit::INTERRUPTED),
+        _ => return Ok(Exit::FAILED),
     }
+    let id = job_of(row)?;
+    let problem = match fetch(&id, context).await {
+        Ok(status) => failed_on_some_nodes(row, &status),
+        Err(failure) if failure.exit == Exit::NOT_FOUND => None,
+        Err(failure) => return Err(failure),
+    };
+    problem.map_or(Ok(Exit::DONE), |why| {
+        Err(Failure::failed(format!("{id}: {why}")).hint(format!("orch status {id}")))
+    })
 }
 
 fn with_failures(row: &DeploymentRow, output: &Output) -> String {

@@ -2,6 +2,7 @@
 
 mod previews;
 mod put;
+mod setting;
 pub(crate) mod show;
 mod wait;
 pub(crate) mod warnings;
@@ -36,7 +37,7 @@ pub(crate) struct SourceArgs {
 
 #[derive(Debug, Subcommand)]
 enum SourceVerb {
-    /// Add a source, or replace all its settings
+    /// Add a source, or change the settings that are named
     Put(Box<put::PutSourceArgs>),
     /// List sources
     Ls(ProjectFlag),

@@ -1,5 +1,7 @@
 //! Evaluates from a job's status whether it is up, has failed, or is still being deployed.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
 
 use super::progress::WaitTarget;
@@ -132,6 +134,49 @@ fn is_finished(deployment: &DeploymentRow) -> bool {
     !matches!(deployment.status, DeploymentState::Running | DeploymentState::Paused)
 }
 
+/// Where the version of a system job is not up, although its deployment is successful. A deployment
+/// tolerates a few such nodes, so that one broken host reverts nothing.
+pub(super) fn failed_on_some_nodes(
+    deployment: &DeploymentRow,
+    status: &JobStatus,
+) -> Option<String> {
+    let row = &status.row;
+    if row.r#type != "system"
+        || deployment.status != DeploymentState::Successful
+        || row.version > deployment.version
+        || row.up_to_date >= row.desired
+    {
+        return None;
+    }
+    let is_new = |one: &&AllocationRow| one.version >= deployment.version;
+    let new = status.allocations.iter().filter(is_new);
+    let ended = new.filter(|one| one.state == AllocationState::Failed);
+    // Without a failing replica, the failures are those of tasks that are only being restarted.
+    let failing = status.failures.iter().filter(|_| row.failing > 0).map(|one| one.node.as_str());
+    let failed = BTreeSet::from_iter(ended.filter_map(|one| one.node.as_deref()).chain(failing));
+    let mut problems = Vec::new();
+    if !failed.is_empty() {
+        problems.push(format!("failed on {}", Vec::from_iter(failed).join(", ")));
+    }
+    // These counts leave out the nodes that accept no new work, whose replicas are not updated.
+    if row.healthy + row.exited > row.up_to_date {
+        let old = status.allocations.iter().filter(|one| one.ready && !is_new(one));
+        let nodes = Vec::from_iter(old.filter_map(|one| one.node.as_deref())).join(", ");
+        problems.push(format!(
+            "an earlier version still runs on {nodes}; check that the new images can be pulled there"
+        ));
+    }
+    (!problems.is_empty()).then(|| {
+        printable(&format!(
+            "version {} is up on only {} of {} nodes, and was not reverted: {}",
+            deployment.version,
+            row.up_to_date,
+            row.desired,
+            problems.join("; ")
+        ))
+    })
+}
+
 fn evaluate_active(
     goal: &WaitTarget,
     deployment: &DeploymentRow,
@@ -139,6 +184,9 @@ fn evaluate_active(
     context: &Context,
 ) -> JobVerdict {
     let row = &status.row;
+    if let Some(why) = failed_on_some_nodes(deployment, status) {
+        return JobVerdict::Failed(format!("{why}\n{}", reasons(status, context)));
+    }
     if deployment.status == DeploymentState::Successful {
         return match row.desired {
             0 if row.r#type == "system" => JobVerdict::Up("up: no matching nodes".to_owned()),
@@ -469,6 +517,33 @@ mod tests {
             let verdict = service(state, of_deployment, more);
             assert!(matches!(verdict, JobVerdict::Failed(_)), "{state}: {verdict:?}");
         }
+    }
+
+    #[test]
+    fn a_system_job_that_is_not_up_on_some_nodes_has_failed() {
+        let system = |healthy: u32, version: u64, state: &str| {
+            let done = deployment(json!({"status": "successful"}));
+            let more =
+                json!({"desired": 4, "up_to_date": 3, "healthy": healthy, "deployments": [done]});
+            let mut status = status_with("system", "updating", more);
+            let replica = &mut status.allocations[0];
+            replica.version = version;
+            replica.state = serde_json::from_value(json!(state)).unwrap();
+            replica.ready = state == "running";
+            let goal = WaitTarget::new("web".parse().unwrap(), 2);
+            evaluate(&WaitTarget { is_atomic: true, ..goal }, &status, &Context::for_tests())
+        };
+        for (verdict, text) in [
+            (system(3, 2, "failed"), "3 of 4 nodes, and was not reverted: failed on n1"),
+            (system(4, 1, "running"), "an earlier version still runs on n1"),
+        ] {
+            assert!(
+                matches!(&verdict, JobVerdict::Failed(why) if why.contains(text)),
+                "{verdict:?}"
+            );
+        }
+        // The earlier version is on a node that accepts no new work, and another node is full.
+        assert!(matches!(system(3, 1, "running"), JobVerdict::Up(_)));
     }
 
     #[test]

@@ -21,6 +21,7 @@ use crate::output::format::{
 };
 use crate::output::{Cell, Output};
 use crate::target::{JobRef, ProjectFlag};
+use crate::view::route::{CLEAR_TEXT_PROBLEM, RouteRow};
 use crate::view::Page;
 use crate::view::allocation::{AllocationRow, CheckRow};
 use crate::view::image::ImageView;
@@ -123,6 +124,7 @@ async fn list(args: &StatusArgs, context: &Context) -> Result<(), Failure> {
             + &crate::cluster::network_warnings::warnings(context, args.project.name()).await
             + &crate::access::standing_orders::warnings(context, args.project.name()).await
             + &image_warnings(args.project.name(), None, context).await
+            + &clear_text_routes(args.project.name(), context).await
             + &controller_errors(context).await;
         if !text.is_empty() {
             output.text(&text)?;
@@ -204,6 +206,19 @@ pub(crate) async fn fetch(job: &JobId, context: &Context) -> Result<JobStatus, F
         ProjectRead { project: Some(job.project.to_string()), consistency: context.consistency };
     let call = ApiCall::get(["jobs", job.name.as_str()]).query(&query).hint("orch status");
     context.client.json(call).await
+}
+
+/// Names the stored routes that ask for passwords without TLS.
+async fn clear_text_routes(project: Option<String>, context: &Context) -> String {
+    let query = ListJobs { project, consistency: context.consistency, ..ListJobs::default() };
+    let rows = context.client.list::<RouteRow>(ApiCall::get(["routes"]).query(&query)).await;
+    let rows = context.optional("the routes", rows).unwrap_or_default();
+    let lines = rows.iter().filter(|row| row.asks_in_clear_text).map(|row| {
+        let RouteRow { project, job, port, .. } = row;
+        format!("\nwarning: job {project}/{job}: expose.{port}: {CLEAR_TEXT_PROBLEM}")
+    });
+    let text = String::from_iter(lines);
+    if text.is_empty() { text } else { text + "\n" }
 }
 
 /// Names the pushed images, of a job or of all, that too few servers have.
@@ -601,7 +616,7 @@ std::future::ready((StatusCode::from_u16(status).unwrap(), axum::Json(body)))
         let text = Globals::default;
         let parts = "/v1/alerts /v1/marathon /v1/operations /v1/volume-operations /v1/sources \
                      /v1/backups /v1/exceptions /v1/certificates /v1/receivers /v1/pools \
-                     /v1/topics /v1/networks /v1/standing-orders /v1/images \
+                     /v1/topics /v1/networks /v1/standing-orders /v1/images /v1/routes \
                      /v1/controllers/errors /v1/time /v1/snapshot/pause /v1/zk/warnings";
         for path in parts.split(' ') {
             assert_eq!(exit_with(path, 500, "internal", text()).await, Exit::FAILED, "{path}");

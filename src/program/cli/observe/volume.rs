@@ -75,7 +75,7 @@ enum VolumeVerb {
     Operations(operations::OperationsArgs),
     /// Choose the copy that the jobs of a volume get; the others stay
     Use(choice::UseArgs),
-    /// Save a volume to a file; its tasks are paused meanwhile
+    /// Save a volume to a file; its tasks are paused briefly
     Save {
         /// The volume
         #[arg(value_name = "NAME", value_parser = volume_name, required_unless_present = "all")]

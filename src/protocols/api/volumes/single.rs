@@ -43,6 +43,9 @@ pub(crate) const ROUTES: &[Route] = &[
 
 /// Carries the warning of a response without JSON.
 const WARNING_HEADER: HeaderName = HeaderName::from_static("orch-warning");
+const LONG_PAUSE_HEADER: HeaderName = HeaderName::from_static("orch-long-pause");
+/// Proxies refuse long headers.
+const LONG_PAUSE_CHARS: usize = 1000;
 
 /// The volume that a request names.
 pub(crate) struct VolumeTarget {
@@ -494,7 +497,9 @@ pub(crate) async fn reset_volume(
     Ok(Json(VolumeReset { name, nodes, warning }))
 }
 
-/// Reads a volume as a compressed tar archive. The containers that use it are paused meanwhile.
+/// Reads a volume as a compressed tar archive. The node first makes a local copy, and pauses the
+/// volume's tasks only to copy the last changes; the response begins after that. If it can't, they
+/// are paused for the whole transfer, and the header `Orch-Long-Pause` says why.
 /// If its files may be outdated, the header `Orch-Warning` says so.
 #[utoipa::path(
     get, path = "/v1/volumes/{name}/archive", tag = "volumes",
@@ -524,10 +529,23 @@ pub(crate) async fn save_volume(
     // An outdated copy has no task to pause, and a move back must not replace it during the save.
     let live = query.live && target.inactive_status().is_none();
     let unchecked_identity = target.unchecked_identity();
-    let request = VolumeRequest { live, unchecked_identity, ..target.request(VolumeAction::Save) };
+    let short_pause = !query.live;
+    let request = VolumeRequest {
+        live,
+        short_pause,
+        unchecked_identity,
+        ..target.request(VolumeAction::Save)
+    };
     let (mut session, mut first) = open(&context, &target.node, request).await?;
     if let Frame::Stderr(warning) = &first {
         headers.insert(WARNING_HEADER, HeaderValue::from_bytes(warning).map_err(|_| unexpected())?);
+        first = session.next_frame().await.map_err(Problem::from)?;
+    }
+    if let Frame::LongPause(why) = &first {
+        // It may quote the name of a file.
+        let why = why.chars().map(|one| if one.is_ascii_graphic() { one } else { ' ' });
+        let why = HeaderValue::try_from(String::from_iter(why.take(LONG_PAUSE_CHARS)));
+        headers.insert(LONG_PAUSE_HEADER, why.map_err(|_| unexpected())?);
         first = session.next_frame().await.map_err(Problem::from)?;
     }
     match first {

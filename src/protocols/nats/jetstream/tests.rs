@@ -38,9 +38,10 @@ fn a_configuration_that_is_sent_back_changes_nothing() {
 }
 
 #[test]
-fn only_a_pull_consumer_has_a_default_limit_of_deliveries() {
+fn no_consumer_has_a_default_limit_of_deliveries() {
     for (config, is_given, expected) in [
-        (json!({}), false, Some(5)),
+        (json!({}), false, None),
+        (json!({ "max_deliver": 5 }), true, Some(5)),
         (json!({ "deliver_subject": "a" }), false, None),
         (json!({ "deliver_subject": "a", "max_deliver": 0 }), false, None),
         (json!({ "deliver_subject": "a", "max_deliver": 5 }), true, Some(5)),

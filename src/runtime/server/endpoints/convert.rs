@@ -8,11 +8,11 @@ use crate::model::allocation::AllocStatus;
 use crate::model::expose::ExposeSpec;
 use crate::model::job::Protocol;
 use crate::model::marathon::LABEL_ID;
-use crate::model::name::{AllocId, JobId, PortName};
+use crate::model::name::{AllocId, JobId, NodeName, PortName};
 use crate::model::node::NodeState;
 use crate::rpc;
 use crate::rpc::v1;
-use crate::state::{Event, Job, ProjectEvent, State};
+use crate::state::{AccessEvent, Event, Job, NodeChange, ProjectEvent, State};
 
 /// The approximate size of a replica in a message, in bytes.
 const REPLICA_BYTES: usize = 48;
@@ -29,12 +29,32 @@ pub(crate) fn add_affected(state: &State, event: &Event, jobs: &mut BTreeSet<Job
                 jobs.insert(job.clone());
             }
         }
-        Event::NodeChanged { node, .. } => {
-            let allocs = state.allocs_on(node);
-            let running =
-                allocs.filter(|alloc| !alloc.ended() || alloc.status == AllocStatus::Lost);
-            jobs.extend(running.map(|alloc| alloc.job.clone()));
+        Event::NodeChanged { node, change, .. } => {
+            add_jobs_on(state, node, jobs);
+            // It may have taken over the address of a lost node.
+            if matches!(change, NodeChange::Joined | NodeChange::Registered | NodeChange::State)
+                && let Some(node) = state.node(node).filter(|it| it.state == NodeState::Ready)
+            {
+                let address = node.advertised_address();
+                let lost = state.nodes().filter(|other| other.state == NodeState::Lost);
+                for other in lost.filter(|other| other.advertised_address() == address) {
+                    add_jobs_on(state, &other.name, jobs);
+                }
+            }
         }
+        // A node that is already lost has no event of its own.
+        Event::AccessChanged { change: AccessEvent::MemberRevoked, .. } => {
+            let lost = state.nodes().filter(|node| node.state == NodeState::Lost);
+            for node in lost.filter(|node| state.is_node_revoked(&node.name)) {
+                add_jobs_on(state, &node.name, jobs);
+            }
+        }
+        // Nor have the lost replicas of a project.
+        Event::ProjectChanged {
+            project,
+            change: ProjectEvent::Paused | ProjectEvent::Started,
+            ..
+        } => jobs.extend(state.jobs_of(project).map(|(id, _)| id.clone())),
         // With `own_ids`, names of Mesos-DNS pass between its apps and those of other projects.
         Event::ProjectChanged {
             project,
@@ -55,6 +75,12 @@ pub(crate) fn add_affected(state: &State, event: &Event, jobs: &mut BTreeSet<Job
         | Event::LayerChanged { .. } => {}
     }
     true
+}
+
+fn add_jobs_on(state: &State, node: &NodeName, jobs: &mut BTreeSet<JobId>) {
+    let allocs = state.allocs_on(node);
+    let running = allocs.filter(|alloc| !alloc.ended() || alloc.status == AllocStatus::Lost);
+    jobs.extend(running.map(|alloc| alloc.job.clone()));
 }
 
 /// The size of a service in a message.
@@ -147,6 +173,15 @@ pub(crate) fn service(state: &State, id: &JobId) -> v1::Service {
         });
         not_ready.extend(others.filter_map(|alloc| replica(state, job, alloc, &mut ports)));
     }
+    let has_ready = !replicas.is_empty();
+    if !has_ready {
+        // A replacement may need the name of its replica to become ready.
+        let named: BTreeMap<_, _> = not_ready.iter().map(|one| (one.index, one.alloc)).collect();
+        let mut lost = state.lost_endpoints(id, job);
+        lost.retain(|alloc| named.get(&alloc.index).is_none_or(|newest| *newest == alloc.id.0));
+        replicas.extend(lost.into_iter().filter_map(|one| replica(state, job, one, &mut ports)));
+    }
+    let is_lost = !has_ready && !replicas.is_empty();
     let marathon_id = state.shared_app_id(id, job).cloned().unwrap_or_default();
     let canaries = canaries(state, job);
     if let Some((version, _)) = canaries {
@@ -170,6 +205,7 @@ pub(crate) fn service(state: &State, id: &JobId) -> v1::Service {
         restricted,
         check_round,
         canary_share,
+        is_lost,
         ..gone
     }
 }

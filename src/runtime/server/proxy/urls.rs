@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::model::expose::AuthTransport;
 use crate::model::expose::{ExposeSpec, Mode, RouteKey};
 use crate::model::proxy::PortReport;
 use crate::state::certificates::CoveredHosts;
@@ -17,7 +18,9 @@ pub(super) fn of_routes(
 ) -> BTreeMap<String, String> {
     let http = port_suffix(ports, "http", 80);
     let https = port_suffix(ports, "https", 443);
-    let needs_tls = exposed.redirect_to_https || exposed.mode == Mode::Tls;
+    let needs_tls = exposed.redirect_to_https
+        || exposed.auth_transport == Some(AuthTransport::Https)
+        || exposed.mode == Mode::Tls;
     let mut urls = BTreeMap::new();
     for route in exposed.route_keys() {
         let RouteKey::Name { host: Some(host), path } = &route else { continue };

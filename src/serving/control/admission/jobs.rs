@@ -5,6 +5,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::control::admission::defaults::add_defaults;
 use crate::control::admission::directories::{check_directories, keep_directory_volumes};
 use crate::control::admission::images::check_pushed_images;
 use crate::control::admission::permissions::{allow_existing, check_jobs};
@@ -72,6 +73,7 @@ pub async fn admit(
     keep_directory_volumes(state, &mut jobs);
     check_jobs(caller, state, Verb::Write, &jobs)?;
     check_directories(state, &jobs)?;
+    add_defaults(state, &mut jobs)?;
     if missing == MissingSecret::Refuse {
         jobs.iter().try_for_each(|job| state.secrets().check(job))?;
     }

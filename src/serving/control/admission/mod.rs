@@ -1,6 +1,7 @@
 //! Admission: what a change of a job is checked for before it is proposed, whichever protocol it
 //! comes by. Start at `jobs`.
 
+mod defaults;
 mod directories;
 mod images;
 mod jobs;
@@ -8,6 +9,7 @@ mod partial;
 mod permissions;
 pub mod schema;
 
+pub use self::defaults::add_defaults;
 pub use self::directories::{check_directories, keep_directory_volumes};
 pub use self::images::{
     check_image_users, check_pinned_images, check_pushed_images, check_restart_images,

@@ -200,7 +200,7 @@ impl AuditDetails for SourceChange {
                 "git": spec.url, "ref": spec.reference, "path": spec.path,
                 "prune": flag(spec.prune), "manual": flag(spec.manual), "local": flag(spec.local),
                 "credentials": spec.credentials, "notify": spec.notify,
-                "previews": spec.previews.as_ref().map(PreviewSettings::from),
+                "previews": spec.previews.as_ref().map(|one| PreviewSettings::new(one, &self.id.project)),
                 "signed": spec.signed_by.is_some(),
                 "after": spec.after.as_ref().map(ToString::to_string),
             }),

@@ -478,6 +478,9 @@ fn certificate_orders(cluster: &mut Cluster) {
     let silent = LoopbackAddress::next();
     let _silent = TcpListener::bind(silent.port(80)).unwrap();
     let root = cluster.path().join("pebble.pem");
+    // The server needs a certificate there to start; Pebble replaces it.
+    let other = rcgen::generate_simple_self_signed([authority.to_string()]).unwrap();
+    std::fs::write(&root, other.cert.pem()).unwrap();
     let directory = format!("https://{}/dir", authority.port(14_000));
     let flags = format!("--acme --acme-directory {directory} --acme-ca {}", root.display());
     let before = cluster.arguments("s1").clone();

@@ -1,12 +1,15 @@
 //! What a cutover, a rollback and a restore do to sessions and to the server list.
 
-use super::imports::{S, SESSION, chunk, copied, cut_over, merge, node, rows, start};
+use super::imports::{S, SESSION, chunk, copied, cut_over, made, merge, node, rows, start};
 use super::*;
 use crate::jute::StatPersisted;
+use crate::jute::file::SessionRow;
+use crate::jute::op::EphemeralOwner;
 use crate::jute::request::{MultiOp, MultiRequest};
+use crate::jute::txn::{CreateKind, Transaction, Txn, TxnHeader};
 use crate::model::time::Millis;
 use crate::state::znodes::{
-    CONFIG, ZkExisting, ZkImportPhase, ZkImportStep, ZkMember, imported_password,
+    CONFIG, ROW_SESSION, ZkExisting, ZkImportPhase, ZkImportStep, ZkMember, imported_password,
 };
 use crate::state::{Rejected, RejectedCode, snapshot};
 
@@ -225,5 +228,68 @@ fn the_server_list_is_the_ensembles_after_the_cutover_and_after_a_rollback() {
         let back = &world.state.zk_import("move").unwrap().tree;
         tree::assert_whole(back);
         assert_eq!(config(back), config(&copy));
+    }
+}
+
+/// After the import of a session with `/app/lock`, and of `/app/brief` with a TTL. `in_rows` is how
+/// many of the session and its znode are rows; the rest follows as transactions.
+fn import_session(format: u32, id: i64, in_rows: usize) -> World {
+    let state = crate::tests::of_format(format);
+    let mut world = World { index: state.stamp().index, state, ..World::without_session() };
+    world.step(start(true, false));
+    let generation = world.index;
+    let owned = |path, ephemeral_owner| {
+        node(path, b"", -1, StatPersisted { ephemeral_owner, ..StatPersisted::default() })
+    };
+    let mut bytes = Vec::new();
+    if in_rows == 2 {
+        bytes.push(ROW_SESSION);
+        SessionRow { id, timeout: 9_000 }.write(&mut bytes);
+    }
+    bytes.extend(rows().concat());
+    bytes.extend(owned("/app/brief", 0xff << 56 | 60_000));
+    if in_rows > 0 {
+        bytes.extend(owned("/app/lock", id));
+    }
+    world.step(ZkImportStep::Rows { generation, chunk: 0, bytes });
+    world.step(ZkImportStep::Copied { generation, zxid: S, fuzzy: false });
+    let mut zxid = S;
+    if in_rows < 2 {
+        let create = made("/app/lock", CreateKind::Ephemeral, 8);
+        let mut bytes = Vec::new();
+        for (op, txn) in [(Op::CreateSession, Txn::CreateSession(9_000)), (Op::Create2, create)] {
+            zxid += 1;
+            let header = TxnHeader { client_id: id, cxid: 1, zxid, time: 77_000, op: op.number() };
+            let record = Transaction { header, txn, digest: None }.to_bytes();
+            bytes.extend(Some(record.as_slice()).to_bytes());
+        }
+        world.step(ZkImportStep::Transactions { generation, after: S, bytes });
+    }
+    world.step(cut_over(zxid - S));
+    world.step(ZkImportStep::Finish);
+    world
+}
+
+#[test]
+fn the_znodes_of_a_session_whose_id_looks_like_a_ttl_stay_ephemeral() {
+    let owner = |world: &World, path| world.tree().get(path).map(|node| node.owner());
+    for myid in [128_i64, 255] {
+        // Its server's host has been up for two hours.
+        let id = myid << 56 | 7_200_000 << 16 | 1;
+        let earlier = import_session(5, id, 2);
+        assert!(matches!(owner(&earlier, "/app/lock"), Some(EphemeralOwner::Ttl(_))));
+        for in_rows in 0..=2 {
+            let mut world = import_session(crate::format::FORMAT, id, in_rows);
+            for _ in 0..2 {
+                world.state = snapshot::read(&mut world.save().as_slice()).unwrap();
+                assert!(world.attach(id, imported_password(id)));
+                let expected = Some(EphemeralOwner::Session(id));
+                assert_eq!(owner(&world, "/app/lock"), expected, "{myid} {in_rows}");
+                assert_eq!(world.stat("/app/lock").ephemeral_owner, id);
+            }
+            world.run(Command::ExpireZkSessions { sessions: vec![(id, 9)] });
+            assert_eq!(owner(&world, "/app/lock"), None, "{myid} {in_rows}");
+            assert_eq!(owner(&world, "/app/brief"), Some(EphemeralOwner::Ttl(60_000)));
+        }
     }
 }

@@ -13,8 +13,6 @@ fn notes(keys: &str, text: &str) -> Vec<String> {
 fn the_key_in_a_note_avoids_it() {
     for (keys, text) in [
         ("user: me", "is started again if it fails"),
-        ("healthcheck: { test: check, retries: 5 }", "fails its healthcheck is killed"),
-        ("user: me", "fails its image's check"),
         ("x-orch: { expose: { 80: { host: a.example.org } } }", "is down during its update"),
     ] {
         let found = notes(keys, text);

@@ -95,6 +95,11 @@ impl VolumeOperation {
         Ok(containers)
     }
 
+    /// Whether a running container mounts it.
+    pub(crate) async fn is_in_use(&self) -> Result<bool, RuntimeError> {
+        Ok(!self.containers(false).await?.is_empty())
+    }
+
     pub(super) fn task_of(&self, container: &ContainerSummary) -> Option<&TaskView> {
         self.tasks.iter().find(|task| task.handle == container.id)
     }
@@ -161,9 +166,7 @@ impl VolumeOperation {
         source: Option<&str>,
         cleanup: CleanupActions,
     ) -> Result<TemporaryContainer, RuntimeError> {
-        let name = format!("orch-volume-{:016x}", self.clock.random());
         let mount = Mount {
-            target: Some(format!("/{DIRECTORY}")),
             source: source.map(str::to_owned),
             typ: Some(MountType::VOLUME),
             volume_options: Some(MountVolumeOptions {
@@ -172,6 +175,17 @@ impl VolumeOperation {
             }),
             ..Mount::default()
         };
+        self.container_with(mount, cleanup).await
+    }
+
+    /// Creates a container of an empty image that has `mount` in the place of a volume.
+    pub(super) async fn container_with(
+        &self,
+        mount: Mount,
+        cleanup: CleanupActions,
+    ) -> Result<TemporaryContainer, RuntimeError> {
+        let name = format!("orch-volume-{:016x}", self.clock.random());
+        let mount = Mount { target: Some(format!("/{DIRECTORY}")), ..mount };
         let body = ContainerCreateBody {
             image: Some(name.clone()),
             cmd: Some(vec!["none".to_owned()]),

@@ -1,13 +1,16 @@
-//! Saves a volume, while the containers that use it are paused.
+//! Saves a local copy of a volume, or the volume itself while the containers that use it are paused.
 
 use std::io::{self, BufWriter, Read, Write};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use bollard::models::{Mount, MountType};
 use bytes::{Buf as _, Bytes};
 use tokio::sync::mpsc;
 
 use super::{ContainerPause, VolumeOperation};
 use crate::agent::docker::files;
+use crate::agent::docker::temporary::CleanupActions;
 use crate::agent::runtime::{ExecOutput, RuntimeError};
 use crate::agent::volume_store::VolumeStore as _;
 use crate::archive::volume::{self, DIRECTORY, VolumeOrigin};
@@ -26,11 +29,12 @@ impl VolumeOperation {
         let guards = if live { Vec::new() } else { self.lock().await? };
         let mut pause = ContainerPause::prepare(std::slice::from_ref(self), !live, None).await?;
         let copy = async {
+            let directory = match self.engine().podman {
+                Some(_) => Some(self.docker.directory(Some(&self.name)).await?.path),
+                None => None,
+            };
             pause.begin().await?;
-            tokio::select! {
-                last = self.copy(&pause.container.name, &output) => last,
-                () = output.closed() => Err(RuntimeError::Cancelled),
-            }
+            self.copy(&pause.container.name, directory, &output).await
         };
         let last = copy.await;
         let ended = pause.end().await;
@@ -48,16 +52,43 @@ impl VolumeOperation {
         output.send(last).await.map_err(|_| RuntimeError::Cancelled)
     }
 
-    /// Sends all but the last chunk, which it returns with whether the volume has files.
+    /// Like [`Self::save`], for a copy at `path`. The inner error says why the engine can't mount
+    /// it; nothing was sent then.
+    ///
+    /// Docker reads the copy too, since only its archives have capabilities, devices, and the
+    /// owners as containers see them.
+    pub(crate) async fn save_copy(
+        &self,
+        path: &Path,
+        output: &mpsc::Sender<Bytes>,
+    ) -> Result<Result<(), String>, RuntimeError> {
+        let (last, _) = if self.engine().podman.is_some() {
+            self.copy("", Some(path.to_owned()), output).await?
+        } else {
+            let mount = Mount {
+                source: Some(std::path::absolute(path).unwrap_or_default().display().to_string()),
+                typ: Some(MountType::BIND),
+                ..Mount::default()
+            };
+            let container = match self.container_with(mount, CleanupActions::default()).await {
+                Ok(container) => container,
+                Err(error) => return Ok(Err(format!("the engine can't mount its copy: {error}"))),
+            };
+            let copied = self.copy(&container.name, None, output).await;
+            let removed = container.remove(self.engine()).await;
+            copied.and_then(|copied| removed.map(|()| copied))?
+        };
+        output.send(last).await.map(Ok).map_err(|_| RuntimeError::Cancelled)
+    }
+
+    /// Reads `directory`, or else what the container `from` mounts. Sends all but the last chunk,
+    /// which it returns with whether the volume has files.
     async fn copy(
         &self,
         from: &str,
+        directory: Option<PathBuf>,
         output: &mpsc::Sender<Bytes>,
     ) -> Result<(Bytes, bool), RuntimeError> {
-        let directory = match self.engine().podman {
-            Some(_) => Some(self.docker.directory(Some(&self.name)).await?.path),
-            None => None,
-        };
         let reads_archive = directory.is_none();
         let (tar, chunks) = mpsc::channel(SESSION_QUEUE_MAX);
         let (sink, mut compressed) = mpsc::channel(1);
@@ -95,7 +126,10 @@ impl VolumeOperation {
             }
             Ok(last.unwrap_or_default())
         };
-        let ((), last) = tokio::try_join!(read, send)?;
+        let ((), last) = tokio::select! {
+            both = async { tokio::try_join!(read, send) } => both?,
+            () = output.closed() => return Err(RuntimeError::Cancelled),
+        };
         let written = compressing.await.unwrap_or_else(|panic| Err(panic.into()));
         written.map(|has_files| (last, has_files)).map_err(|error| {
             RuntimeError::Failed(format!("can't read volume {}: {error}", self.name))

@@ -3,54 +3,70 @@
 use clap::Args;
 
 use super::duration_text;
+use super::setting::Setting;
 use super::show::section;
+use crate::failure::Failure;
 use crate::model::source::short_commit;
 use crate::model::time::Millis;
 use crate::output::format::{or_dash, printable};
 use crate::output::{Cell, Output};
-use crate::view::preview::{PreviewRow, PreviewSettings};
+use crate::view::preview::PreviewRow;
 use crate::view::source::SourceStatus;
+use crate::view::source_patch::{PreviewPatch, SourcePatch};
 
 #[derive(Debug, Args)]
 pub(super) struct PreviewArgs {
     /// Give each matching branch a project, for example 'pr/*'; see orch help previews
     #[arg(long, value_name = "PATTERN")]
-    previews: Option<String>,
-    /// The template of previews [default: the source's project]
-    #[arg(long, value_name = "PROJECT", requires = "previews")]
-    preview_like: Option<String>,
+    previews: Option<Setting<String>>,
+    /// The template of previews, whose variables they get [default: they get no variables]
+    #[arg(long, value_name = "PROJECT")]
+    preview_like: Option<Setting<String>>,
     /// The quota of each [default: at most cpu=2,memory=4Gi,replicas=20,jobs=20]
-    #[arg(long, value_name = "RESOURCE=AMOUNT,…", requires = "previews")]
-    preview_max: Option<String>,
+    #[arg(long, value_name = "RESOURCE=AMOUNT,…")]
+    preview_max: Option<Setting<String>>,
     /// How long each stays without a new commit [default: 3d]
-    #[arg(long, value_name = "DURATION", requires = "previews")]
-    preview_lifetime: Option<Millis>,
+    #[arg(long, value_name = "DURATION")]
+    preview_lifetime: Option<Setting<Millis>>,
     /// How many exist at once [default: 10]
-    #[arg(long, value_name = "NUMBER", requires = "previews")]
-    preview_limit: Option<u32>,
+    #[arg(long, value_name = "NUMBER")]
+    preview_limit: Option<Setting<u32>>,
     /// The domain of their host names [default: localhost]
-    #[arg(long, value_name = "DOMAIN", requires = "previews")]
-    preview_domain: Option<String>,
+    #[arg(long, value_name = "DOMAIN")]
+    preview_domain: Option<Setting<String>>,
     /// Let the schedules of their workflows start runs
-    #[arg(long, requires = "previews")]
-    preview_schedules: bool,
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    preview_schedules: Option<bool>,
     /// Give them the secrets of --preview-like, which everybody who can push can then read
-    #[arg(long, requires = "preview_like")]
-    preview_secrets: bool,
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    preview_secrets: Option<bool>,
 }
 
 impl PreviewArgs {
-    pub(super) fn settings(self) -> Option<PreviewSettings> {
-        Some(PreviewSettings {
-            branches: self.previews?,
-            like: self.preview_like,
-            max: self.preview_max,
-            lifetime: self.preview_lifetime.map(duration_text),
-            limit: self.preview_limit,
-            domain: self.preview_domain,
+    /// Adds what the flags name to a request.
+    pub(super) fn add_to(self, request: &mut SourcePatch) -> Result<(), Failure> {
+        let is_removal = matches!(self.previews, Some(Setting(None)));
+        let patch = PreviewPatch {
+            branches: self.previews.and_then(|named| named.0),
+            like: self.preview_like.map(|named| named.0),
+            max: self.preview_max.map(|named| named.0),
+            lifetime: self.preview_lifetime.map(|named| named.0.map(duration_text)),
+            limit: self.preview_limit.map(|named| named.0),
+            domain: self.preview_domain.map(|named| named.0),
             schedules: self.preview_schedules,
             secrets: self.preview_secrets,
-        })
+        };
+        request.previews = match (is_removal, patch == PreviewPatch::default()) {
+            (false, true) => None,
+            (false, false) => Some(Some(patch)),
+            (true, true) => Some(None),
+            (true, false) => {
+                return Err(Failure::usage(
+                    "--previews none removes all settings of previews; leave out their other flags",
+                ));
+            }
+        };
+        Ok(())
     }
 }
 

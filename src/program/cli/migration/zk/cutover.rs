@@ -23,6 +23,7 @@ use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::limits::{ZK_CUTOVER_LAG_MAX, ZK_SESSION_GRACE_MS_MAX};
 use crate::model::time::Millis;
+use crate::output::format::count;
 use crate::output::note;
 use crate::view::migration::{SILENCE_MAX, digests_are_useless, next, reconnected};
 use crate::view::zk::{MigrationPhase, ZkClients, ZkImportRow, ZkStep};
@@ -70,8 +71,8 @@ pub(super) struct CutOverArgs {
     /// that much longer [default: 60s]
     #[arg(long, value_name = "TIME", value_parser = grace)]
     session_grace: Option<Millis>,
-    /// How long to wait for all sessions to reconnect before the others are listed [default: half
-    /// their timeout, 10s to 30s]
+    /// How long to wait for all sessions to reconnect; those that have not are listed, with exit
+    /// code 1 [default: half their timeout, 10s to 30s]
     #[arg(long, value_name = "TIME")]
     reconnect_wait: Option<Millis>,
 }
@@ -445,8 +446,7 @@ impl CutoverAttempt<'_> {
             let clients = match &report.clients {
                 Some(clients) => {
                     let missing = missing(clients).into_iter().map(|line| format!("  {line}\n"));
-                    let step = (clients.waiting > 0).then(|| format!("now: {}\n", next(&latest)));
-                    format!("{}\n{}", reconnected(clients), missing.chain(step).collect::<String>())
+                    format!("{}\n{}", reconnected(clients), missing.collect::<String>())
                 }
                 None => "sessions that have not reconnected: orch zk sessions --waiting\n".to_owned(),
             };
@@ -457,8 +457,17 @@ impl CutoverAttempt<'_> {
                 report.sessions, report.ephemerals, report.zxid, report.digest,
             )
         })?;
+        // A session that an operator has ended is not missed.
+        let absent = report.clients.as_ref().map_or(0, |clients| clients.waiting + clients.expired);
         match accepted {
-            Ok(_) => Ok(Exit::DONE),
+            Ok(_) if absent == 0 => Ok(Exit::DONE),
+            Ok(_) => Err(Failure::failed(format!(
+                "{name} is cut over and stays so, but {} not reconnected; keep the ensemble's client \
+                 ports closed; {}",
+                count(absent, "session has", "sessions have"),
+                next(&latest)
+            ))
+            .hint(format!("orch zk migrate status {name} --check"))),
             Err(why) => Err(Failure::failed(format!(
                 "{name} is cut over, but no ZooKeeper endpoint has accepted a session yet ({}): \
                  {why}",

@@ -18,6 +18,7 @@ use crate::output::warn;
 use crate::view::volume::{SaveVolume, VolumeCopyState, VolumeRow};
 
 const WARNING_HEADER: &str = "orch-warning";
+const LONG_PAUSE_HEADER: &str = "orch-long-pause";
 
 #[derive(Serialize)]
 struct SavedFile<'v> {
@@ -170,13 +171,19 @@ async fn download(
     let call =
         ApiCall::get(["volumes", name, "archive"]).query(&query).streaming("application/gzip");
     let response = context.client.send(call).await?;
-    if let Some(why) = response.headers().get(WARNING_HEADER).and_then(|text| text.to_str().ok()) {
+    let header = |name| response.headers().get(name).and_then(|text| text.to_str().ok());
+    if let Some(why) = header(WARNING_HEADER) {
         let warning = format!("volume {name} on {node}: {why}");
         if let Some(file) = file.filter(|file| file.exists()) {
             let text = format!("{warning}; {} was not replaced: name a new file", file.display());
             return Err(Failure::failed(text));
         }
         warn(&warning);
+    }
+    if let Some(why) = header(LONG_PAUSE_HEADER) {
+        warn(&format!(
+            "volume {name} on {node}: its tasks are paused for the whole transfer: {why}"
+        ));
     }
     let mut chunks = byte_stream(response);
     while let Some(chunk) = chunks.next().await {

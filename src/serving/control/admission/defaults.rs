@@ -1,0 +1,128 @@
+//! The defaults that a job gets only with a change of its file. Reading a file leaves them out, so
+//! that an unchanged file still gives the job that an earlier release has stored.
+
+use std::sync::Arc;
+
+use crate::control::Problem;
+use crate::model::expose::{AuthTransport, ExposeSpec};
+use crate::model::job::JobSpec;
+use crate::model::workflow::StepAction;
+use crate::state::format::Rule;
+use crate::state::{Command, Stamp, State};
+
+/// Gives new and changed jobs `pipefail`, and HTTPS for routes with `auth`.
+///
+/// # Errors
+/// Such a route can't be redirected, and its file does not accept that.
+pub fn add_defaults(state: &State, jobs: &mut [JobSpec]) -> Result<(), Problem> {
+    for job in jobs {
+        if !state.has(Rule::FileDefaults) {
+            // Servers of the release before would drop the field.
+            job.expose.values_mut().for_each(|exposed| exposed.auth_transport = None);
+        } else if lacks_defaults(job) && !is_stored_without(state, job) {
+            add_pipefail(job);
+            add_redirects(job)?;
+        }
+    }
+    Ok(())
+}
+
+fn lacks_pipefail(action: &StepAction) -> bool {
+    matches!(action, StepAction::Task(step)
+        if !step.pipefail && step.run.as_ref().is_some_and(|script| script.contains('|')))
+}
+
+fn lacks_defaults(job: &JobSpec) -> bool {
+    let mut steps = job.workflow.iter().flat_map(|workflow| &workflow.steps);
+    steps.any(|step| lacks_pipefail(&step.action))
+        || job.expose.values().any(ExposeSpec::asks_in_clear_text)
+}
+
+/// Only `apply` knows what a file is stored as, for example with which service ports.
+fn is_stored_without(state: &State, job: &JobSpec) -> bool {
+    let id = job.id();
+    let Some(stored) = state.job(&id).filter(|known| !known.purged).map(|known| known.spec()) else {
+        return false;
+    };
+    if !lacks_defaults(stored) {
+        return false;
+    }
+    let mut spec = JobSpec { adopts_existing: true, ..job.clone() };
+    state.translate_disk(&mut spec);
+    let mut after = state.clone();
+    let stamp = Stamp { index: state.stamp().index + 1, ..state.stamp() };
+    let submit = Command::SubmitJob { spec: Arc::new(spec), if_version: None };
+    after.apply(stamp, &submit.into()).reply.is_ok()
+        && after.job(&id).is_some_and(|known| {
+            // Scaling is no change of the file.
+            JobSpec { kind: stored.kind, ..JobSpec::clone(known.spec()) } == **stored
+        })
+}
+
+fn add_pipefail(job: &mut JobSpec) {
+    for step in job.workflow.iter_mut().flat_map(|workflow| &mut Arc::make_mut(workflow).steps) {
+        if lacks_pipefail(&step.action)
+            && let StepAction::Task(task) = &mut step.action
+        {
+            task.pipefail = true;
+        }
+    }
+}
+
+fn add_redirects(job: &mut JobSpec) -> Result<(), Problem> {
+    let id = job.id();
+    for (name, exposed) in job.expose.iter_mut().filter(|(_, one)| one.asks_in_clear_text()) {
+        if exposed.port.is_some() {
+            return Err(Problem::invalid(format!(
+                "job {id}: expose.{name}: a service port has no TLS, so auth would take passwords in \
+                 clear text; use host instead of port, or accept that with redirect_to_https: false"
+            )));
+        }
+        exposed.auth_transport = Some(AuthTransport::Https);
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::jobfile::{Format, read};
+
+    const SITE: &str = "job: web\nimage: a\nports: { http: 80 }\nexpose: { http: { host: a.example, \
+                        auth: { forward: 'http://sso.default.orch/' }KEYS } }\n";
+    const DUMP: &str = "job: dump\nsteps: { one: { image: a, run: 'dump | gzip' } }\n";
+
+    fn job(text: &str) -> JobSpec {
+        read(&text.replace("KEYS", ""), Format::Yaml).unwrap().remove(0)
+    }
+
+    fn admitted(state: &State, text: &str) -> Result<JobSpec, Problem> {
+        let mut jobs = [job(text)];
+        add_defaults(state, &mut jobs).map(|()| jobs[0].clone())
+    }
+
+    #[test]
+    fn a_stored_job_gets_the_defaults_with_the_next_change_of_its_file() {
+        for text in [SITE, DUMP] {
+            let mut state = State::newest();
+            assert!(lacks_defaults(&job(text)) && !lacks_defaults(&admitted(&state, text).unwrap()));
+            let submit = Command::SubmitJob { spec: job(text).into(), if_version: None };
+            state.apply(Stamp { index: 1, ..Stamp::default() }, &submit.into()).reply.unwrap();
+            assert_eq!(admitted(&state, text).unwrap(), job(text));
+            assert!(!lacks_defaults(&admitted(&state, &format!("{text}priority: 60")).unwrap()));
+        }
+    }
+
+    #[test]
+    fn a_password_in_clear_text_has_to_be_accepted() {
+        let transport = |keys: &str| {
+            let job = admitted(&State::newest(), &SITE.replace("KEYS", keys));
+            job.map(|job| job.expose.values().next().unwrap().auth_transport).ok()
+        };
+        assert_eq!(transport(""), Some(Some(AuthTransport::Https)));
+        assert_eq!(transport(", redirect_to_https: false"), Some(Some(AuthTransport::Any)));
+        assert_eq!(transport(", port: 10001"), None);
+        assert_eq!(transport(", port: 10001, redirect_to_https: true"), None);
+        assert!(transport(", port: 10001, redirect_to_https: false").is_some());
+    }
+}
