@@ -65,7 +65,7 @@
     </a>
     {#if session.may('read:project')}
       <button class="project" aria-haspopup="dialog" onclick={() => (switching = true)}>
-        <span class="quiet" class:hidden={!session.project}>Project:</span>
+        <span class={['quiet', { hidden: !session.project }]}>Project:</span>
         <strong>{session.project ?? 'All projects'}</strong>
         <span class="quiet" aria-hidden="true">▾</span>
       </button>
@@ -130,7 +130,9 @@
 {:else if session.problem}
   <p class="lost" role="status">▲ {session.problem}</p>
 {/if}
-<p class="said" class:seen={talk.said} role="status" aria-live="polite">{localTimes(talk.said)}</p>
+<p class={['said', { seen: talk.said }]} role="status" aria-live="polite">
+  {localTimes(talk.said)}
+</p>
 
 <style>
   header {

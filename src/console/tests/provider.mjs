@@ -10,7 +10,6 @@ const [address, alg, ...redirects] = process.argv.slice(2);
 const issuer = new URL(`http://${address}`);
 const GROUPS = { ann: ['web'], bob: ['guests'] };
 
-// Node.js 20 can deadlock in its garbage collector when a new key is exported afterwards.
 const privateKeyEncoding = { format: 'jwk' };
 const { privateKey } =
   alg === 'ES256'

@@ -86,7 +86,8 @@ class Session {
     await send('DELETE', '/v1/login').catch(() => undefined);
     this.refusal = await send('DELETE', '/v1/session').then(
       () => undefined,
-      (error) => `Logged out in this browser only; to end the session, revoke its token: ${message(error)}`,
+      (error) =>
+        `Logged out in this browser only; to end the session, revoke its token: ${message(error)}`,
     );
     keepHalf(undefined);
     forget();

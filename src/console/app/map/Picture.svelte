@@ -141,8 +141,7 @@
 
 <!-- svelte-ignore a11y_no_noninteractive_tabindex, a11y_no_noninteractive_element_interactions -->
 <div
-  class="map"
-  class:moving
+  class={['map', { moving }]}
   tabindex="0"
   role="application"
   aria-label={label}

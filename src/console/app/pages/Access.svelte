@@ -68,10 +68,10 @@
             ]}
           >
             {#snippet cells(row: Token)}
-              {@const own = row.name === session.who?.name}
+              {const own = $derived(row.name === session.who?.name)}
               <td>{row.name} <span class="quiet">{own ? '(you)' : row.user}</span></td>
               <td>{grants(row) || '–'}</td>
-              <td class="wide" class:quiet={!row.project}>{row.project ?? '(all)'}</td>
+              <td class={['wide', { quiet: !row.project }]}>{row.project ?? '(all)'}</td>
               <td class="wide">
                 {#if row.expired}<State word="failed" text="expired" />{:else}{row.expires_at
                     ? until(now.ms, row.expires_at)

@@ -62,7 +62,7 @@
   </Heading>
   <Loaded of={all}>
     {#snippet content({ alerts, silences, receivers, rules })}
-      {@const failing = rules.filter((row) => row.last_error && fits(row))}
+      {const failing = $derived(rules.filter((row) => row.last_error && fits(row)))}
       {#if alerts.some(fits)}
         <AlertList alerts={alerts.filter(fits)} />
       {:else}
@@ -184,11 +184,11 @@
               {#if row.state !== 'disabled'}<State word={health(row)} />{/if}
             </td>
             <td class="wide">{source(row)}</td>
-            <td class="wide rest" class:mono={row.file}>{row.expr}</td>
+            <td class={['wide rest', { mono: row.file }]}>{row.expr}</td>
             <td class="number wide">{row.for.match(/[1-9]/) ? row.for : '–'}</td>
             <td class="number">
               {#if row.type === 'builtin'}
-                {@const action = switchRule(row, scope.project)}
+                {const action = $derived(switchRule(row, scope.project))}
                 <ActionButton {action} text={action.confirm} />
               {:else if session.may('read:metrics')}
                 <a

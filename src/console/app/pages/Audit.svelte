@@ -102,7 +102,7 @@
         <td>{clock(row.at, now.ms)}</td>
         <td>{row.who ?? ''}</td>
         <td title={row.what}>{row.what ?? row.kind}</td>
-        <td class="number" class:bad={(row.status ?? 0) >= 400}>{row.status ?? ''}</td>
+        <td class={['number', { bad: (row.status ?? 0) >= 400 }]}>{row.status ?? ''}</td>
         <td class="wide">{row.from ?? ''}</td>
         <td class="wide rest">
           {localTimes(row.message)} <span class="quiet">{localTimes(details(row))}</span>

@@ -184,7 +184,7 @@
     {:else if tab === 'events'}
       <EventSearch job="{project}/{job}" />
     {:else if status}
-      {@const { images = [], mounts = [], dns_name } = view.data ?? {}}
+      {const { images = [], mounts = [], dns_name } = $derived({ ...view.data })}
       {#if images.length || mounts.length || dns_name || status.exposed}
         <dl class="card facts">
           {#if images.length > 0}<dt>Image</dt>

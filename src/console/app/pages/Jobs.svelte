@@ -74,7 +74,7 @@
         <td class="number">
           {row.type === 'workflow' ? '–' : `${row.healthy} of ${row.desired}`}
         </td>
-        <td class="number wide" class:bad={row.incident} class:quiet={!row.restarts}>
+        <td class={['number wide', { bad: row.incident, quiet: !row.restarts }]}>
           {#if row.oom_kills}<small title="{count(row.oom_kills, 'kill')} for memory">
               ({row.oom_kills} OOM)
             </small>{/if}

@@ -177,7 +177,7 @@
         onchoose={(x, y) => (chosen = at(scene, x, y))}
       />
       {#if chosen}
-        {@const { box, dot } = chosen}
+        {const { box, dot } = $derived(chosen)}
         <aside class="card stack tight" aria-live="polite">
           {#if dot}
             <p>

@@ -97,7 +97,7 @@
             <td class="wide">{row.block ?? '–'}</td>
             <td class="number wide">{row.addresses}</td>
             <td class="number wide">{row.held}</td>
-            <td class="rest" class:bad={row.problem} title={row.problem}>{row.problem ?? '–'}</td>
+            <td class={['rest', { bad: row.problem }]} title={row.problem}>{row.problem ?? '–'}</td>
           {/snippet}
         </Table>
       {/snippet}

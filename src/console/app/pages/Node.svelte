@@ -55,7 +55,7 @@
           <p>{left.allocation}: {localTimes(left.message)}</p>
         {/each}
         {#each status.drain.volumes ?? [] as volume, at (at)}
-          <p class:bad={!volume.to}>{localTimes(volume.message)}</p>
+          <p class={{ bad: !volume.to }}>{localTimes(volume.message)}</p>
         {/each}
         {#if !status.drain.left?.length && !status.drain.volumes?.length}
           <p>Everything has moved; the host can be switched off.</p>

@@ -22,7 +22,7 @@
           <h2>{policy} <span class="quiet">for {project ?? 'all projects'}</span></h2>
           <dl class="facts">
             {#each scanner ? [...rules, { scanner }] : rules as rule, at (at)}
-              {@const { message, ...check } = rule as Record<string, unknown>}
+              {const { message, ...check } = $derived(rule as Record<string, unknown>)}
               {#each Object.entries(check) as [key, value] (key)}
                 <dt>{key}</dt>
                 <dd><code>{valueText(value)}</code> <span class="quiet">{message}</span></dd>

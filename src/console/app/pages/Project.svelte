@@ -112,10 +112,10 @@
           ]}
         >
           {#snippet cells(one: Resource)}
-            {@const quota = quotaOf(status, one)}
+            {const quota = $derived(quotaOf(status, one))}
             <td>{RESOURCES[one]}</td>
             <td class="number wide">{amount(one, used[one])}</td>
-            <td class="number" class:bad={isOver(quota)}>{amount(one, quota.reserved)}</td>
+            <td class={['number', { bad: isOver(quota) }]}>{amount(one, quota.reserved)}</td>
             <td class="number wide">{amount(one, quota.borrowed)}</td>
             <td class="number">
               {amount(one, quota.guaranteed_now)}

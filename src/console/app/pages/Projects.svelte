@@ -47,8 +47,8 @@
 </script>
 
 {#snippet measured(row: Row, resource: Measured)}
-  {@const quota = quotaOf(row, resource)}
-  <td class="number wide" class:bad={isOver(quota)}>
+  {const quota = $derived(quotaOf(row, resource))}
+  <td class={['number wide', { bad: isOver(quota) }]}>
     <Meter {quota} used={used(row, resource)} />
     <span class="figure">{amount(resource, quota.reserved)}</span>
   </td>
@@ -118,7 +118,7 @@
           ]}
         >
           {#snippet cells(row: Row)}
-            <td class:chosen={row.name === session.project} title={row.description}>
+            <td class={{ chosen: row.name === session.project }} title={row.description}>
               <a href={projectPath(row.name)}>{row.name}</a>
               {#if row.message}
                 <span
@@ -136,7 +136,7 @@
             {@render measured(row, 'cpu')}
             {@render measured(row, 'memory')}
             <td class="number wide">{amount('replicas', quotaOf(row, 'replicas').reserved)}</td>
-            <td class="number" class:warn={row.waiting > 0}>{amount('replicas', row.waiting)}</td>
+            <td class={['number', { warn: row.waiting > 0 }]}>{amount('replicas', row.waiting)}</td>
           {/snippet}
         </Table>
         <p class="quiet legend">CPU and memory as reserved; a quota is guaranteed / max.</p>

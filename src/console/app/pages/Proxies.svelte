@@ -119,7 +119,7 @@
       {#snippet cells(row: Route)}
         <td><a href={jobPath(row)}>{service(row)}</a></td>
         <td title={row.places.join(', ')}><Places places={row.places} urls={row.urls} /></td>
-        <td class="number" class:bad={row.ready === 0}>{row.ready}</td>
+        <td class={['number', { bad: row.ready === 0 }]}>{row.ready}</td>
         <td class="wide">{row.mode}</td>
         <td class="wide" title={row.rules.join(', ')}>{row.rules.join(', ')}</td>
         <td class="wide">{row.groups.join(', ')}</td>

@@ -87,7 +87,7 @@
           <button class="danger" onclick={() => talk.ask(control(run, 'cancel'))}>Cancel</button>
         {/if}
         {#if run.state !== 'succeeded' && steps.some(({ step }) => AGAIN.includes(step.state))}
-          <button class:first={!active} onclick={() => talk.ask(retry(run))}>Retry</button>
+          <button class={{ first: !active }} onclick={() => talk.ask(retry(run))}>Retry</button>
         {/if}
       </div>
     {/if}

@@ -43,7 +43,7 @@
       {#if source.data}<State word={source.data.state} />{/if}
     </h1>
     {#if source.data}
-      {@const toggle = (source.data.suspended ? resume : suspend)({ project, name })}
+      {const toggle = $derived((source.data.suspended ? resume : suspend)({ project, name }))}
       <div class="row">
         <button onclick={() => choose({ diff: showsDiff ? undefined : 'true' })}>
           {showsDiff ? 'Hide diff' : 'Show diff'}
@@ -57,7 +57,7 @@
   </div>
   <Loaded of={source}>
     {#snippet content(status)}
-      {@const { every, manual, prune, signed_by, after, soak } = status.settings}
+      {const { every, manual, prune, signed_by, after, soak } = $derived(status.settings)}
       <div class="card stack tight">
         {#if status.state === 'failed'}
           <p>Commit <code>{shortCommit(status.target ?? '')}</code> can't be applied:</p>
@@ -165,7 +165,7 @@
       {/if}
       <h2>History</h2>
       {#each status.history as row (row.number)}
-        {@const more = row.changed - row.changes.length}
+        {const more = $derived(row.changed - row.changes.length)}
         <section class="card stack tight" aria-label="Sync {row.number}">
           <div class="row apart">
             <p><State word={row.state} /> <Commit commit={row.commit} /></p>

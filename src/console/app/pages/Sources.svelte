@@ -38,7 +38,9 @@
         ]}
       >
         {#snippet cells(row: Row)}
-          {@const message = localTimes(row.state === 'synced' ? row.commit?.subject : row.message)}
+          {const message = $derived(
+            localTimes(row.state === 'synced' ? row.commit?.subject : row.message),
+          )}
           <td><a href={sourcePath(row)}>{sourceName(row)}</a></td>
           <td><State word={row.state} /></td>
           <td><State word={row.health} /></td>

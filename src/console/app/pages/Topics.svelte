@@ -56,7 +56,7 @@
             <td class="number wide">{row.backlog ? age(row.oldest_seconds * 1000, 0) : '–'}</td>
             <td class="number wide">{row.in_flight}</td>
             <td class="number wide">{row.acked}</td>
-            <td class="number" class:bad={row.dead > 0}>{row.dead}</td>
+            <td class={['number', { bad: row.dead > 0 }]}>{row.dead}</td>
           {/snippet}
         </Table>
       {:else}

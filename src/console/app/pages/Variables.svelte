@@ -190,7 +190,7 @@
             {[row.json && 'JSON', row.locked && 'locked'].filter(Boolean).join(', ')}
           </span>
         </td>
-        <td class:quiet={!row.project}>{row.project || '(cluster)'}</td>
+        <td class={{ quiet: !row.project }}>{row.project || '(cluster)'}</td>
         <td class="number wide">{bytes(row.size)}</td>
         <td class="number wide">{row.revision}</td>
         <td class="number wide">{age(now.ms, row.modified_at)} ago</td>

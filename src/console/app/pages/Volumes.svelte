@@ -102,8 +102,8 @@
   <Moves changed={() => volumes.reload()} />
   <Loaded of={volumes}>
     {#snippet content(pages)}
-      {@const all = pages.flatMap((page) => page.items)}
-      {@const unanswered = pages.flatMap((page) => page.unanswered)}
+      {const all = $derived(pages.flatMap((page) => page.items))}
+      {const unanswered = $derived(pages.flatMap((page) => page.unanswered))}
       {#if unanswered.length > 0}
         <div class="callout" role="status">
           {#each unanswered as { node, reason, has_data } (node)}
@@ -148,9 +148,9 @@
       >
         {#snippet cells(row: Row)}
           <!-- The list of moves has its progress, and cancels it. -->
-          {@const isIncomplete = row.record?.status === 'incomplete'}
-          {@const savedAt = row.record?.last_backup_at}
-          {@const needsBackup = row.record && !row.record.disposable && !isInactive(row)}
+          {const isIncomplete = $derived(row.record?.status === 'incomplete')}
+          {const savedAt = $derived(row.record?.last_backup_at)}
+          {const needsBackup = $derived(row.record && !row.record.disposable && !isInactive(row))}
           <td>
             {row.name} <span class="quiet">{row.target}</span>
             {#if row.record?.origin}

@@ -69,7 +69,7 @@
     <p class="summary">{summary}</p>
     {#if gaps.length > 0}<p class="callout">{gaps.join('; ')}</p>{/if}
     {#each groups.slice(0, shown) as [name, { href, rows }] (name)}
-      {@const change = changes.find((change) => jobName(change) === name)}
+      {const change = $derived(changes.find((change) => jobName(change) === name))}
       <section class="card stack tight" aria-label={name}>
         <div class="row apart">
           <h2><a {href}>{name}</a></h2>

@@ -45,8 +45,8 @@
 {#if alerts.length > 0}
   <ul class="card" aria-label="Alerts">
     {#each groups.slice(0, shown) as [alert, ...others] (alertId(alert))}
-      {@const { action, command } = alert.annotations}
-      {@const since = alert.firing_since ?? alert.active_since}
+      {const { action, command } = $derived(alert.annotations)}
+      {const since = $derived(alert.firing_since ?? alert.active_since)}
       <li>
         <div class="when">
           <State word={tone(alert)} text={alert.state} />

@@ -137,7 +137,7 @@
 />
 
 {#snippet swatch(curve: Curve, at: number)}<i
-    class:limit={curve.limit}
+    class={{ limit: curve.limit }}
     style:color={colorOf(curve, at)}
   ></i>{/snippet}
 
@@ -170,10 +170,10 @@
           {data ? 'No data in this time range.' : 'Loading…'}
         </p>{/if}
       {#if hover && data}
-        <div class="card tip" class:left={hover.point > data.times.length / 2}>
+        <div class={['card tip', { left: hover.point > data.times.length / 2 }]}>
           <p class="quiet">{clock((data.times[hover.point] ?? 0) * 1000, Date.now())}</p>
           {#each curves as curve, at (at)}
-            {@const value = curve.values[hover.point]}
+            {const value = $derived(curve.values[hover.point])}
             {#if typeof value === 'number'}<p>
                 {@render swatch(curve, at)}{curve.name} <b>{format(value)}</b>
               </p>{/if}

@@ -31,7 +31,7 @@
 </script>
 
 {#snippet bars(values: number[])}
-  {@const top = Math.max(...values) || 1}
+  {const top = $derived(Math.max(...values) || 1)}
   <svg viewBox="0 0 {values.length} 1" preserveAspectRatio="none" aria-hidden="true">
     {#each values as value, day (day)}<rect
         x={day}
@@ -44,7 +44,7 @@
 
 <Loaded of={comparison}>
   {#snippet content({ projects, currency, gaps })}
-    {@const priced = projects.some((row) => typeof row.total.cost === 'number')}
+    {const priced = $derived(projects.some((row) => typeof row.total.cost === 'number'))}
     {#if gaps.length > 0}<p class="callout">{gaps.join('; ')}</p>{/if}
     <Table
       label="Use of projects"
@@ -73,9 +73,9 @@
         <td><a href={projectPath(row.project)}>{row.project}</a></td>
         <td class="number wide quiet">{round(row.days, 1)}</td>
         {#each MEASURES as { hours, trend } (hours)}
-          {@const [wasted, change] = [row[`${hours}_wasted`], row[trend]]}
+          {const [wasted, change] = $derived([row[`${hours}_wasted`], row[trend]])}
           <td class="number wide">{figure(row.total[`${hours}_used`])}</td>
-          <td class="number" class:wide={priced}>
+          <td class={['number', { wide: priced }]}>
             <a
               href={address('/ui/advice', { project: row.project })}
               title="Advice for {row.project}"

@@ -35,8 +35,7 @@
       <span class="row">
         {#each verbs as verb (verb)}
           <button
-            class:first={verb === 'promote'}
-            class:danger={verb === 'abort'}
+            class={{ first: verb === 'promote', danger: verb === 'abort' }}
             onclick={() => talk.ask(deploy(row, verb))}
           >
             {verb.charAt(0).toUpperCase() + verb.slice(1)}

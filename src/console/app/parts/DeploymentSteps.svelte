@@ -6,10 +6,10 @@
 </script>
 
 {#if row.steps}
-  {@const { all, done, check } = row.steps}
+  {const { all, done, check } = $derived(row.steps)}
   <ol aria-label="Steps">
     {#each all as step, index (index)}
-      <li class:quiet={index > done} aria-current={index === done ? 'step' : undefined}>
+      <li class={{ quiet: index > done }} aria-current={index === done ? 'step' : undefined}>
         {step}{index < done ? ' ✓' : ''}
       </li>
     {/each}

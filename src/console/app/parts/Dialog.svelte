@@ -116,7 +116,7 @@
       {#if problem}<p class="bad" role="alert">{problem}</p>{/if}
       <div class="row end">
         <button type="button" onclick={() => dialog.close()}>Cancel</button>
-        <button class="first" class:danger={action.danger} disabled={works}>
+        <button class={['first', { danger: action.danger }]} disabled={works}>
           {action.dryRun && !plan ? 'Dry run' : action.confirm}
         </button>
       </div>

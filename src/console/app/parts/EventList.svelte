@@ -51,8 +51,8 @@
   {#if rows.length > 0}
     <ol aria-label="Events">
       {#each rows as group (group[0].index)}
-        {@const event = group[0]}
-        {@const word = outcome(event)}
+        {const event = $derived(group[0])}
+        {const word = $derived(outcome(event))}
         <li>
           <time class="quiet" datetime={event.at}>{clock(event.at, now.ms)}</time>
           <span class="subject">
@@ -70,7 +70,7 @@
               : `${event.kind} ${word}`}
           />
           <span>
-            <span class:quiet={!event.failure}>
+            <span class={{ quiet: !event.failure }}>
               {localTimes(detailOf(event))}
             </span>
             {#if group.length > 1}<small>

@@ -36,8 +36,7 @@
         <div class="row">
           {#each ['approve', 'reject'] as const as verb (verb)}
             <button
-              class:first={verb === 'approve'}
-              class:danger={verb === 'reject'}
+              class={{ first: verb === 'approve', danger: verb === 'reject' }}
               aria-label="{verb === 'approve' ? 'Approve' : 'Reject'} {gate.step.step} of {runName(
                 gate,
               )}"

@@ -25,8 +25,8 @@
     <Command text="orch project usage {project}" />
   </div>
   {#await reply then { jobs, total, prices, gaps }}
-    {@const rows = Object.entries(jobs).map(([job, hours]) => ({ job, ...hours }))}
-    {@const columns = [
+    {const rows = $derived(Object.entries(jobs).map(([job, hours]) => ({ job, ...hours })))}
+    {const columns = $derived([
       { title: 'Core hours', value: (row: Row) => row.core_hours },
       { title: 'Core hours used', value: (row: Row) => row.core_hours_used, wide: true },
       { title: 'GiB hours', value: (row: Row) => row.memory_gib_hours, wide: Boolean(prices) },
@@ -37,7 +37,7 @@
       ...(prices
         ? [{ title: `Cost ${prices.currency ?? ''}`.trim(), value: (row: Row) => row.cost ?? 0 }]
         : []),
-    ]}
+    ])}
     {#if gaps.length > 0}<p class="quiet">{gaps.join('; ')}</p>{/if}
     <Table
       label="Usage"
@@ -50,7 +50,7 @@
       {#snippet cells(row: Row)}
         <td>{row.job}</td>
         {#each columns as { title, value, wide } (title)}
-          <td class="number" class:wide>{figure(value(row))}</td>
+          <td class={['number', { wide }]}>{figure(value(row))}</td>
         {/each}
       {/snippet}
     </Table>

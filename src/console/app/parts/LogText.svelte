@@ -15,7 +15,7 @@
 
 {#if json}
   <details bind:open>
-    <summary class:clipped={!search}>
+    <summary class={{ clipped: !search }}>
       {@render text(json.message)} <span class="quiet">{@render text(json.rest)}</span>
     </summary>
     {#if open}

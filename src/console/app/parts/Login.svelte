@@ -35,7 +35,7 @@
       API token
       <input type="password" autocomplete="current-password" required bind:value={token} />
     </label>
-    <button class:first={issuers.length === 0}>Log in</button>
+    <button class={{ first: issuers.length === 0 }}>Log in</button>
     <p class="quiet">
       An administrator makes one with <code>orch token create NAME --role operator</code>. The first
       is in <code>DATA-DIR/admin.token</code> on the first server.

@@ -236,18 +236,19 @@
     >
       {#if pager.earlier}{@render omitted(true)}{/if}
       {#each rows as row (row)}
-        {@const time = clock(row.at ?? 0, pager.span.live ? pager.span.to : Date.now())}
+        {const time = $derived(clock(row.at ?? 0, pager.span.live ? pager.span.to : Date.now()))}
         {#if 'change' in row}
           <p class="exit {row.failure ? 'bad' : 'quiet'}">{time} {describe(row)}</p>
         {:else}
           <div
-            class="line {row.level}"
-            class:stderr={row.stream === 'stderr'}
-            class:focus={row.at === focusAt}
+            class={[
+              `line ${row.level}`,
+              { stderr: row.stream === 'stderr', focus: row.at === focusAt },
+            ]}
           >
             {#if allocation}<span class="quiet">{time}</span>{:else}
               <a
-                class:quiet={!filtered}
+                class={{ quiet: !filtered }}
                 href={changed({ around: `${row.project}/${row.job},${row.id},${row.at}` })}
                 title="Show the surrounding lines"
               >

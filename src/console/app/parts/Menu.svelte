@@ -49,9 +49,9 @@
   {/each}
 {/snippet}
 
-<nav class:open aria-label="Pages">
+<nav class={{ open }} aria-label="Pages">
   {#each groups as [group, pages] (group)}
-    {@const shown = pages.filter((page) => !isUnused(page))}
+    {const shown = $derived(pages.filter((page) => !isUnused(page)))}
     {#if shown.length > 0}
       <div role="group" aria-label={group}>
         <p aria-hidden="true">{group}</p>

@@ -12,7 +12,7 @@
 </script>
 
 <!-- Without a quota there is nothing to measure against. -->
-<span class="meter" class:over={isOver(quota)} class:none={marks.length === 0} aria-hidden="true">
+<span class={['meter', { over: isOver(quota), none: marks.length === 0 }]} aria-hidden="true">
   {#if quota.reserved > 0}<span class="reserved" style:width={part(quota.reserved)}></span>{/if}
   <span class="used" style:width={part(used)}></span>
   {#each marks as mark, at (at)}<span class="mark" style:left={part(mark)}></span>{/each}

@@ -19,7 +19,7 @@
       <p><strong>{row.nodes.toLocaleString('en')}</strong> znodes, {bytes(row.bytes)}</p>
       <p><strong>{row.transactions.toLocaleString('en')}</strong> transactions applied</p>
       <p><strong>{row.proven.toLocaleString('en')}</strong> verified by digest</p>
-      <p class:bad={row.mismatches > 0}>
+      <p class={{ bad: row.mismatches > 0 }}>
         <strong>{row.mismatches.toLocaleString('en')}</strong> mismatches
       </p>
       <p>

@@ -4,7 +4,7 @@
 </script>
 
 {#each places as place, at (at)}
-  {@const url = urls[place]}
+  {const url = $derived(urls[place])}
   {at > 0 ? ', ' : ''}{#if url}<a href={url} target="_blank" rel="noreferrer">
       {url}
     </a>{:else}{place}{/if}

@@ -56,8 +56,8 @@
       ]}
     >
       {#snippet cells(row: Line)}
-        {@const own = routes.data?.filter((route) => route.job === row.job) ?? []}
-        {@const trouble = row.incident ?? own.flatMap((route) => route.problems)[0]}
+        {const own = $derived(routes.data?.filter((route) => route.job === row.job) ?? [])}
+        {const trouble = $derived(row.incident ?? own.flatMap((route) => route.problems)[0])}
         <td><a href={jobPath(row)}>{row.job}</a></td>
         <td><State word={jobWord(row)} /></td>
         <td class="number">

@@ -95,8 +95,7 @@
         <div class="row">
           {#each verbs as verb (verb)}
             <button
-              class:first={verb !== 'reject'}
-              class:danger={verb === 'reject'}
+              class={{ first: verb !== 'reject', danger: verb === 'reject' }}
               onclick={() => talk.ask(answer(run, step, verb))}
             >
               {upper(verb)}

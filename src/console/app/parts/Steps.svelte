@@ -72,9 +72,9 @@
 
 <ol aria-label="Steps">
   {#each rows as { step: { of }, lane, pieces } (of.step)}
-    {@const text = about(of)}
-    {@const tall = height(text)}
-    {@const { tone } = lookOf(of.state, true)}
+    {const text = $derived(about(of))}
+    {const tall = $derived(height(text))}
+    {const { tone } = $derived(lookOf(of.state, true))}
     <li class={tone}>
       <a
         href="?step={encodeURIComponent(of.step)}"
@@ -84,7 +84,7 @@
         <svg width={x(lanes - 1) + 12} height={tall} aria-hidden="true">
           {#each pieces as piece, at (at)}<path d={path(piece, lane, tall)} />{/each}
           <circle
-            class:open={['pending', 'running', 'queued'].includes(of.state)}
+            class={{ open: ['pending', 'running', 'queued'].includes(of.state) }}
             cx={x(lane)}
             cy={MIDDLE}
             r="5.5"

@@ -36,7 +36,7 @@
   {close}
 >
   {#snippet line({ name, project }: Choice)}
-    {@const row = rows[project]}
+    {const row = $derived(rows[project])}
     <span>{name}</span>
     <span class="quiet about">{row?.description}</span>
     {#if row && row.state !== 'active'}<State word={row.state} />{/if}

@@ -81,8 +81,7 @@
         <tr>
           {#each columns as column (column.title)}
             <th
-              class:number={column.number}
-              class:wide={column.wide}
+              class={{ number: column.number, wide: column.wide }}
               aria-sort={direction(column.title)}
             >
               {#if column.value}

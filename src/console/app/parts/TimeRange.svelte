@@ -86,8 +86,7 @@
   <div class="buttons">
     {@render tool('Earlier', 'M10 3 5 8l5 5', () => move(-0.5, -0.5), !span.from)}
     <button
-      class="title"
-      class:past={!span.live}
+      class={['title', { past: !span.live }]}
       aria-label="Time range: {title}"
       aria-expanded={open}
       bind:this={opener}

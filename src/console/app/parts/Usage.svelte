@@ -19,9 +19,9 @@
 
 <JobCharts {project} {job} />
 {#await labelValues('__name__', selector, range.span('1h')) then names}
-  {@const found = names
-    .filter((name) => name.toLowerCase().includes(find))
-    .sort((a, b) => rank(a) - rank(b))}
+  {const found = $derived(
+    names.filter((name) => name.toLowerCase().includes(find)).sort((a, b) => rank(a) - rank(b)),
+  )}
   {#if names.length > 0}
     <div class="row">
       <h2>The job's own metrics</h2>
