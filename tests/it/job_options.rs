@@ -140,12 +140,15 @@ fn a_job_file_of_another_shell_and_of_compose_is_understood_or_warned_about() {
     let headers = [("Content-Type", "application/yaml")];
     cluster.http("s1").send("POST", "/v1/plan", &headers, wide).unwrap().ok();
 
+    let text = "job: admin\ncommand: ['true']\nenvironment: { PASSWORD: '${PW}' }\n";
+    cluster.orch(&["run", &cluster.job_file(text)]).code(1).says(&["would be the text ${PW}"]);
+    let refused = cluster.http("s1").send("POST", "/v1/jobs", &headers, text.as_bytes().to_vec());
+    assert!(refused.unwrap().text().contains("would be the text ${PW}"));
     let file = cluster.job_file(
         "job: admin\ncommand: [sh, -c, 'echo $$PASSWORD']\n\
-         environment: { PASSWORD: '${ADMIN_PASSWORD:-admin}', SHELL_HOME: x }\n",
+         environment: { LOGIN: '${ADMIN:-admin}', SHELL_HOME: x }\n",
     );
-    let reported =
-        ["warning: command has $$PASSWORD", "environment.PASSWORD has ${ADMIN_PASSWORD:-admin}"];
+    let reported = ["warning: command has $$PASSWORD", "environment.LOGIN has ${ADMIN:-admin}"];
     cluster.orch(&["plan", &file]).ok().says(&reported);
     cluster.orch(&["run", &file, "--detach"]).ok().says(&reported);
     let file = cluster.job_file("job: fine\ncommand: [sh, -c, 'echo ${HOME} $$']\n");

@@ -1,6 +1,7 @@
 //! Parses the files of `env_file`, in Compose's format.
 
-use std::collections::BTreeMap;
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::budget::ExpansionBudget;
 use crate::passwords::has_dollar_in_password;
@@ -15,6 +16,10 @@ pub(crate) enum UnsetVariable {
     Named(String),
     /// Its name may be the rest of a password, so this is the variable that has the reference.
     InPassword(String),
+    /// A variable of the file that lacks a part because of one, with what is left of its value.
+    Incomplete(String, String),
+    /// A line with only this key, which is left out.
+    Omitted(String),
 }
 
 /// A syntax error in a line, or the line that exceeds the budget.
@@ -67,6 +72,7 @@ pub(crate) fn parse_after(
     let mut entries: Vec<Entry> = Vec::new();
     // The last entry of each key.
     let mut places: BTreeMap<String, usize> = BTreeMap::new();
+    let mut incomplete: BTreeSet<String> = BTreeSet::new();
     let mut rest = text;
     while !rest.is_empty() {
         let at = text.len() - rest.len();
@@ -93,6 +99,8 @@ pub(crate) fn parse_after(
                 entries.push((key.to_owned(), value));
             } else if budget.is_exceeded() {
                 return Err(wrong(ExpansionBudget::message()));
+            } else {
+                unset.push(UnsetVariable::Omitted(key.to_owned()));
             }
             rest = next;
             continue;
@@ -102,13 +110,20 @@ pub(crate) fn parse_after(
         let start = rest.len() - rest.trim_start().len() + sign + 1;
         let rest_of_line = &rest[start..];
         let value = rest_of_line.trim_start_matches([' ', '\t', '\u{a0}']);
+        let (has_gap, has_unset) = (Cell::new(false), Cell::new(false));
         let known = |name: &str| {
             let own = places.get(name).map(|place| &entries[*place].1);
-            look_up(name).or_else(|| own.or(earlier.get(name)).cloned())
+            let value = look_up(name).or_else(|| {
+                has_gap.update(|has| has || incomplete.contains(name));
+                own.or(earlier.get(name)).cloned()
+            });
+            has_unset.update(|has| has || value.is_none());
+            value
         };
         let mut fill = |written: &str| {
             let mut names = Vec::new();
             let filled = budget.fill(written, &known, &mut names);
+            has_gap.update(|has| has || !names.is_empty());
             if !names.is_empty() && has_dollar_in_password(&key, written) {
                 unset.push(UnsetVariable::InPassword(key.clone()));
             } else {
@@ -134,8 +149,14 @@ pub(crate) fn parse_after(
                 fill(without_comment(value, dialect).trim())
             }
         };
+        let value = value.map_err(wrong)?;
+        // A default that is not empty fills the gap.
+        if has_gap.get() || (has_unset.get() && value.is_empty()) {
+            incomplete.insert(key.clone());
+            unset.push(UnsetVariable::Incomplete(key.clone(), value.clone()));
+        }
         places.insert(key.clone(), entries.len());
-        entries.push((key, value.map_err(wrong)?));
+        entries.push((key, value));
     }
     Ok(entries)
 }

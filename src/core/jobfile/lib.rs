@@ -35,6 +35,7 @@ mod json;
 mod keys;
 mod lifecycle;
 mod loader;
+mod missing;
 mod networks;
 mod observability;
 mod options;
@@ -72,6 +73,7 @@ pub use format::Format;
 pub use json::read_value;
 pub use keys::{KNOWN as KNOWN_KEYS, Key};
 pub use loader::{FileListing, FileLoader};
+pub use missing::MissingValues;
 pub use policy::read_policies;
 pub use text::decode;
 pub use variables::warnings;
@@ -98,10 +100,14 @@ pub fn read_in(
     format: Format,
     project: &ProjectName,
 ) -> Result<Vec<JobSpec>, Vec<Problem>> {
-    read_with_loader(None, text, format, project)
+    let mut report = Diagnostics::default();
+    let jobs = jobs(text, format, project, job::read, &mut report);
+    report.explain_spaces(0, text);
+    report.finish().map_or(Ok(jobs), Err)
 }
 
-/// Like [`read_in`], with a loader for the files that the job file refers to.
+/// Like [`read_in`], for a file that a user submits, with a loader for the files that it refers to.
+/// It refuses mistakes that a stored job may have.
 pub fn read_with_loader(
     loader: Option<Box<dyn FileLoader>>,
     text: &str,
@@ -109,15 +115,30 @@ pub fn read_with_loader(
     project: &ProjectName,
 ) -> Result<Vec<JobSpec>, Vec<Problem>> {
     let mut report = loader.map(Diagnostics::with_loader).unwrap_or_default();
-    let jobs = jobs(text, format, project, &mut report);
+    let jobs = jobs(text, format, project, read_submitted, &mut report);
     report.explain_spaces(0, text);
     report.finish().map_or(Ok(jobs), Err)
+}
+
+/// The projects that the jobs of a file name themselves.
+pub fn named_projects(text: &str, format: Format) -> Vec<ProjectName> {
+    let documents = documents(text, format, &mut Diagnostics::default());
+    items(&documents).filter_map(|node| node.get("project")?.as_str()?.parse().ok()).collect()
+}
+
+/// Reads a job that a user submits.
+fn read_submitted(node: &Node, project: &ProjectName, report: &mut Diagnostics) -> Option<JobSpec> {
+    let job = job::read(node, project, report)?;
+    variables::refuse_in_passwords(&job, node, report);
+    missing::report_job(&job, report);
+    Some(job)
 }
 
 fn jobs(
     text: &str,
     format: Format,
     project: &ProjectName,
+    read_job: fn(&Node, &ProjectName, &mut Diagnostics) -> Option<JobSpec>,
     report: &mut Diagnostics,
 ) -> Vec<JobSpec> {
     let documents = documents(text, format, report);
@@ -134,7 +155,7 @@ fn jobs(
     let mut first_places = BTreeMap::new();
     let mut jobs = Vec::new();
     for node in nodes {
-        let Some(job) = job::read(node, project, report) else { continue };
+        let Some(job) = read_job(node, project, report) else { continue };
         if let Some(line) = first_places.insert(job.id(), node.at.line) {
             let message = format!("{} is already defined in line {line}; rename one", job.id());
             report.add(node.at, "job", message);

@@ -6,6 +6,8 @@ use crate::budget::ExpansionBudget;
 use crate::env_file::{Dialect, UnsetVariable, parse, parse_after, parse_raw};
 use crate::keys;
 use crate::limits::{ENV_FILES_MAX, MAP_ENTRIES_MAX};
+use crate::missing::MissingValues;
+use crate::model::name::JobId;
 use crate::passwords::HIDDEN;
 use crate::reader::{DiagnosticKind, Diagnostics, Item};
 use crate::task::{MapKind, entry};
@@ -36,6 +38,12 @@ pub trait FileLoader {
     fn variable(&self, name: &str) -> Option<String>;
     /// Shows a warning to the user.
     fn warn(&self, text: String);
+    /// The name of a file in messages, which differs if the user has chosen another in its place.
+    fn name_of(&self, path: &str) -> String {
+        path.to_owned()
+    }
+    /// Receives what a job lacks because its source is missing on this host.
+    fn report_missing(&self, _job: JobId, _missing: MissingValues) {}
     /// Whether the file was sent to a server without its directory.
     fn is_pasted(&self) -> bool {
         false
@@ -73,10 +81,11 @@ impl DotEnvLoader {
     pub(super) fn load(
         loader: Box<dyn FileLoader>,
         given: &BTreeMap<String, String>,
-        budget: &ExpansionBudget,
+        report: &mut Diagnostics,
     ) -> (Self, Option<(String, DiagnosticKind)>) {
         let mut unset = Vec::new();
-        let (loaded, problem) = Self::read(loader, given, &mut unset, budget);
+        let (loaded, problem) = Self::read(loader, given, &mut unset, &report.budget);
+        report.missing.add_file(&unset);
         warn_of_unset_in(&loaded, ".env", &unset);
         (loaded, problem)
     }
@@ -136,6 +145,14 @@ impl FileLoader for DotEnvLoader {
         self.loader.warn(text);
     }
 
+    fn name_of(&self, path: &str) -> String {
+        self.loader.name_of(path)
+    }
+
+    fn report_missing(&self, job: JobId, missing: MissingValues) {
+        self.loader.report_missing(job, missing);
+    }
+
     fn is_pasted(&self) -> bool {
         self.loader.is_pasted()
     }
@@ -151,9 +168,11 @@ impl FileLoader for DotEnvLoader {
 
 /// Warns of each variable without a value that the file of variables at `path` refers to.
 pub(super) fn warn_of_unset_in(loader: &dyn FileLoader, path: &str, unset: &[UnsetVariable]) {
+    let path = loader.name_of(path);
     for variable in BTreeSet::from_iter(unset) {
         let name = match variable {
             UnsetVariable::Named(name) => name,
+            UnsetVariable::Incomplete(..) | UnsetVariable::Omitted(_) => continue,
             UnsetVariable::InPassword(name) => {
                 loader.warn(format!(
                     "{path}: {name} refers to a variable that is not set; an empty text is used; to \
@@ -239,7 +258,10 @@ fn add(
     let path = &file.path;
     let text = match loader.file(path) {
         Ok(Some(text)) => text,
-        Ok(None) if !file.required => return,
+        Ok(None) if !file.required => {
+            report.missing.current.file = Some(path.clone());
+            return;
+        }
         Ok(None) => {
             let message = format!("{path:?} not found; paths begin at the job file's directory");
             return item.invalid(report, message);
@@ -261,9 +283,16 @@ fn add(
         }
     };
     warn_of_unset_in(loader.as_ref(), path, &unset);
+    report.missing.add_file(&unset);
+    for variable in unset {
+        if let UnsetVariable::Omitted(name) = variable {
+            report.missing.current.variables.insert(name);
+        }
+    }
     let entries = match read {
         Ok(entries) => entries,
         Err(mistake) => {
+            let path = loader.name_of(path);
             let message = format!("{path}, line {}: {}", mistake.line, mistake.message);
             return report.add_as(mistake.kind, item.at(), &item.path, message);
         }

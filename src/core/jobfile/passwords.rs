@@ -570,7 +570,7 @@ pub fn is_password_name(name: &str) -> bool {
 }
 
 /// Whether a word is an option like `--requirepass`, whose value is the next word.
-fn is_password_flag(word: &str) -> bool {
+pub(crate) fn is_password_flag(word: &str) -> bool {
     word.starts_with('-')
         && !word.starts_with("--no-")
         && word.chars().all(is_name_character)

@@ -11,6 +11,7 @@ use crate::budget::ExpansionBudget;
 use crate::keys;
 use crate::limits::JOB_FILE_PROBLEMS_MAX;
 use crate::loader::FileLoader;
+use crate::missing::MissingTracker;
 use crate::model::constraint::Constraint;
 use crate::model::problem::{Problem, nearest};
 use crate::model::resources::ByteSize;
@@ -43,6 +44,7 @@ pub(super) struct Diagnostics {
     /// Once it is exceeded, the next problem reports that, and is the last: others would only
     /// follow from it.
     pub(super) budget: ExpansionBudget,
+    pub(super) missing: MissingTracker,
     is_closed: bool,
     /// Indexes of the problems that a parser has reported.
     syntax_errors: Vec<usize>,

@@ -16,7 +16,7 @@ use crate::model::variable::{Layer, VariablePath};
 pub use crate::reader::DiagnosticKind;
 use crate::reader::{Diagnostics, Item};
 use crate::tree::{Node, Position, Value};
-use crate::{FileLoader, Format, compose, job, policy, yaml};
+use crate::{FileLoader, Format, compose, policy, read_submitted, yaml};
 
 /// The message for a document of no known kind.
 pub const UNKNOWN_DOCUMENT: &str = "has none of the keys job, services, variables, policy and \
@@ -131,7 +131,7 @@ pub fn read_definitions(
         let line = node.at.line;
         let mut owner = None;
         if node.get("job").is_some() {
-            let spec = job::read(node, project, &mut report);
+            let spec = read_submitted(node, project, &mut report);
             owner = spec.as_ref().map(|spec| spec.project.clone());
             found.jobs.extend(spec.map(|spec| (line, spec)));
         } else if node.get("policy").is_some() {

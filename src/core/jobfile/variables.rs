@@ -1,9 +1,12 @@
 //! References to variables in a job file. Compose fills them in; orch passes them on as they are,
 //! since a file has to mean the same wherever it is read.
 
-use crate::model::job::{JobSpec, Probe, TaskSpec};
-use crate::passwords::Passwords;
-use crate::template::{TemplatePart, pieces};
+use crate::model::container::COMPOSE_SERVICE_LABEL;
+use crate::model::job::{JobSpec, Probe, TaskRuntime, TaskSpec};
+use crate::passwords::{Passwords, is_password_flag, is_password_name};
+use crate::reader::Diagnostics;
+use crate::template::{TemplatePart, VariableRef, pieces};
+use crate::tree::{Node, Position, Value};
 
 /// Programs that replace variables in their arguments.
 const SHELLS: [&str; 10] =
@@ -95,6 +98,71 @@ fn word_consumers(words: &[&String]) -> Vec<TextConsumer> {
         }
     }
     readers
+}
+
+/// Refuses each password that is the text `${NAME}`, which everybody can guess.
+pub(super) fn refuse_in_passwords(job: &JobSpec, document: &Node, report: &mut Diagnostics) {
+    // In a Compose file, it was escaped on purpose.
+    if job.labels.contains_key(COMPOSE_SERVICE_LABEL) {
+        return;
+    }
+    let mut check = |field: &str, text: &str, is_password: bool| {
+        let Some(reference) = password_reference(text, is_password) else { return };
+        let message = format!(
+            "the password would be the text ${{{}}}, since orch fills in no variables; use a \
+             secret, or set it in an env_file",
+            reference.name
+        );
+        report.add(position_of(reference.written, document).unwrap_or(document.at), field, message);
+    };
+    for task in job.all_tasks() {
+        for (name, value) in &task.environment {
+            check(&format!("environment.{name}"), value, is_password_name(name));
+        }
+        if let TaskRuntime::Docker { registry: Some(registry), .. } = &task.runtime {
+            check("registry.password", &registry.password, true);
+        }
+    }
+    for task in &job.tasks {
+        let line: Vec<&String> = task.entrypoint.iter().flatten().chain(&task.command).collect();
+        let mut follows_flag = false;
+        for (word, reader) in line.iter().zip(word_consumers(&line)) {
+            if reader == TextConsumer::Program {
+                match word.split_once('=').filter(|(flag, _)| is_password_flag(flag)) {
+                    Some((_, value)) => check("command", value, true),
+                    None => check("command", word, follows_flag),
+                }
+            }
+            follows_flag = is_password_flag(word);
+        }
+    }
+}
+
+/// The reference in braces that is all of a password: the text if it `is_password`, or that of a URL.
+fn password_reference(text: &str, is_password: bool) -> Option<VariableRef<'_>> {
+    if !text.contains("${") {
+        return None;
+    }
+    let has_braces = |variable: &VariableRef<'_>| variable.written.starts_with("${");
+    match pieces(text).as_slice() {
+        [TemplatePart::Variable(whole)] => is_password.then_some(*whole).filter(has_braces),
+        parts if text.contains("://") => parts.windows(3).find_map(|parts| match parts {
+            [TemplatePart::Text(user), TemplatePart::Variable(one), TemplatePart::Text(host)] => {
+                (user.ends_with(':') && host.starts_with('@') && has_braces(one)).then_some(*one)
+            }
+            _ => None,
+        }),
+        _ => None,
+    }
+}
+
+/// The position of the first value that contains a text.
+fn position_of(text: &str, node: &Node) -> Option<Position> {
+    match &node.value {
+        Value::Text(own) => own.contains(text).then_some(node.at),
+        Value::List(items) => items.iter().find_map(|item| position_of(text, item)),
+        _ => node.entries().iter().find_map(|entry| position_of(text, &entry.value)),
+    }
 }
 
 /// Warnings about references that a job passes on as they are: the values of its tasks, except for
@@ -202,6 +270,33 @@ mod tests {
         let many: String = (0..9).map(|i| format!("A{i}: '${{B}}', ")).collect();
         let found = warned(&format!("environment: {{ {many} }}"));
         assert!(found.len() == 6 && found[5].starts_with("4 more values"), "{found:?}");
+    }
+
+    #[test]
+    fn a_password_that_is_a_reference_is_refused_unless_the_job_is_stored() {
+        let file = |text: &str| format!("job: a\nimage: b:1\n{text}\n");
+        let submit = |text: &str| {
+            crate::read_with_loader(None, &file(text), Format::Yaml, &Default::default())
+        };
+        for text in [
+            "environment: { POSTGRES_PASSWORD: '${PW}' }",
+            "environment: [ 'API_TOKEN=${PW:-hush}' ]",
+            "environment: { URL: 'postgres://${USER}:${PW}@db/shop' }",
+            "command: [redis-server, --requirepass, '${PW}']",
+            "command: [app, '--password=${PW}']",
+            "registry: { username: me, password: '${PW}' }",
+        ] {
+            let problems = submit(text).unwrap_err();
+            let [problem] = problems.as_slice() else { panic!("{text}: {problems:?}") };
+            assert!(problem.line == 3 && problem.message.contains("text ${PW},"), "{problem}");
+            assert!(read(&file(text), Format::Yaml).is_ok(), "{text}");
+        }
+        for text in [
+            "environment: { PASSWORD: 'a${b}c', KEY: $ABC, HOST: '${HOST}', U: 'http://a:${P}/' }",
+            "command: [sh, -c, 'app --password ${PW} db://me:${PW}@db']",
+        ] {
+            assert!(submit(text).is_ok(), "{text}");
+        }
     }
 
     #[test]

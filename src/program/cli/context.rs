@@ -29,7 +29,7 @@ impl Context {
     pub(super) fn new(globals: &Globals) -> Result<Self, Failure> {
         let login = ClusterConnection::find(globals)?;
         if let Some(project) = &login.project {
-            target::set_project(project.clone());
+            target::set_context_project(project);
         }
         Self::with(login, globals)
     }

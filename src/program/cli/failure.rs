@@ -86,6 +86,25 @@ impl Failure {
     }
 }
 
+/// The command of this process with more flags, for a hint that works as printed.
+pub(super) fn command_with(flags: &[String]) -> String {
+    let given = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());
+    let mut words = Vec::from_iter(given);
+    let end = words.iter().position(|word| word == "--").unwrap_or(words.len());
+    words.splice(end..end, flags.iter().cloned());
+    format!("orch {}", Vec::from_iter(words.iter().map(|word| shell_word(word))).join(" "))
+}
+
+/// A word in quotes, if a shell needs them.
+pub(super) fn shell_word(word: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_=.:/".contains(c);
+    if !word.is_empty() && word.chars().all(is_plain) {
+        word.to_owned()
+    } else {
+        format!("'{}'", word.replace('\'', "'\\''"))
+    }
+}
+
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.message)

@@ -20,6 +20,17 @@ pub(super) struct ProjectFlag {
 /// The project of the context or the token, for commands without `--project` and `ORCH_PROJECT`.
 static PROJECT: OnceLock<ProjectName> = OnceLock::new();
 
+/// The project of the context alone.
+static CONTEXT_PROJECT: OnceLock<ProjectName> = OnceLock::new();
+
+/// How the user has chosen a project.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ProjectOrigin {
+    Flag,
+    Variable,
+    Context,
+}
+
 /// Where the value of `--project` comes from; not set for a command without that flag.
 static SOURCE: OnceLock<Option<ValueSource>> = OnceLock::new();
 
@@ -46,7 +57,22 @@ pub(super) fn set_project(project: ProjectName) {
     let _ = PROJECT.set(project);
 }
 
+/// Like [`set_project`], for that of the selected context.
+pub(super) fn set_context_project(project: &ProjectName) {
+    set_project(CONTEXT_PROJECT.get_or_init(|| project.clone()).clone());
+}
+
 impl ProjectFlag {
+    /// The project that the user has chosen; that of the token is no choice.
+    pub(super) fn chosen(&self) -> Option<(&ProjectName, ProjectOrigin)> {
+        let is_from_variable = SOURCE.get() == Some(&Some(ValueSource::EnvVariable));
+        match &self.project {
+            Some(project) if is_from_variable => Some((project, ProjectOrigin::Variable)),
+            Some(project) => Some((project, ProjectOrigin::Flag)),
+            None => CONTEXT_PROJECT.get().map(|project| (project, ProjectOrigin::Context)),
+        }
+    }
+
     /// The project of the flag, its variable, or the selected context.
     pub(super) fn project(&self) -> Option<&ProjectName> {
         self.project.as_ref().or_else(|| PROJECT.get())

@@ -67,7 +67,8 @@ impl JobFileBody {
         project: ProjectName,
     ) -> Result<Vec<JobSpec>, Problem> {
         self.parse(context, move |text, format| {
-            jobfile::read_in(text, format, &project).map_err(|all| invalid("job", all))
+            jobfile::read_with_loader(None, text, format, &project)
+                .map_err(|all| invalid("job", all))
         })
         .await
     }

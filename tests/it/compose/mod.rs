@@ -4,3 +4,4 @@ mod beside;
 mod checkouts;
 mod commands;
 mod engine;
+mod environments;

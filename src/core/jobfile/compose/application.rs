@@ -13,7 +13,6 @@ use super::{
     Application, Build, ComposeOptions, SecretValue, command, defaults, differences, extension,
     network, normalize_name, pasted, selection, service,
 };
-use crate::job;
 use crate::limits::JOB_FILE_DOCUMENTS_MAX;
 use crate::loader::FileListing;
 use crate::model::job::JobSpec;
@@ -21,6 +20,7 @@ use crate::model::name::{JobName, ProjectName};
 use crate::model::secret::SecretName;
 use crate::reader::{Diagnostics, Item};
 use crate::tree::{Entry, Node, Value};
+use crate::{job, missing};
 
 /// The parts of the files that services refer to.
 pub(super) struct ComposeModel<'w> {
@@ -45,6 +45,8 @@ pub(super) struct ComposeModel<'w> {
     home: String,
     /// The files of variables that were filled in, and those of secrets before any override.
     env_files: BTreeSet<String>,
+    /// See [`ComposeOptions::variable_files`].
+    variable_files: &'w BTreeMap<Vec<u8>, String>,
     /// The paths of the files of secrets and variables, by their contents.
     secret_contents: OnceCell<BTreeMap<Vec<u8>, String>>,
     /// The values of the secrets that services have named so far.
@@ -135,7 +137,8 @@ impl<'w> ComposeModel<'w> {
             files.first().filter(|(name, _)| name.is_empty())?;
             report.loader.as_ref()?.bytes(&path).ok()?
         };
-        paths.into_iter().filter_map(|path| Some((read(&path)?, path))).collect()
+        let found = paths.into_iter().filter_map(|path| Some((read(&path)?, path)));
+        found.chain(self.variable_files.clone()).collect()
     }
 
     pub(super) fn service(&self, name: &str) -> Option<&'w Node> {
@@ -235,7 +238,6 @@ pub(super) fn application(
     let flags = extension::top_flags(&fields, report);
     extension::refuse_misplaced(tree, &mut Vec::new(), report);
     env_files.insert(".env".to_owned());
-    env_files.extend(choice.variables_file.clone());
     let mut model = ComposeModel {
         tree,
         compose_project,
@@ -250,6 +252,7 @@ pub(super) fn application(
         directory,
         home,
         env_files,
+        variable_files: &choice.variable_files,
         secret_contents: OnceCell::new(),
         secrets: RefCell::default(),
         builds: choice.build.then(RefCell::default),
@@ -278,6 +281,7 @@ pub(super) fn application(
         let Some(written) = service::job(&model, entry, &mut notes, report) else { continue };
         let item = Item { node: &written, path: format!("services.{}", entry.key) };
         let Some(job) = job::read_item(&item, &project, report) else { continue };
+        missing::report_job(&job, report);
         // A source keeps few warnings, and nearly every file has these.
         if !is_repository(report) {
             differences::note(entry, &job, &mut notes);
@@ -299,6 +303,7 @@ pub(super) fn application(
     let builds = model.builds.unwrap_or_default().into_inner();
     Some(Application {
         project,
+        named_project: None,
         jobs,
         names,
         reordered_networks,

@@ -23,6 +23,8 @@ pub(super) fn write(service: &ComposeService<'_>, job: &mut MapBuilder, report: 
         let item = Item { node: &entry.value, path };
         item.invalid(report, "is a map; use a string, or move it to x-orch.environment");
     }
+    let unset = own.iter().filter(|entry| matches!(entry.value.value, Value::Null));
+    report.missing.current.variables.extend(unset.map(|entry| entry.key.clone()));
     let is_set = |entry: &&Entry| !matches!(entry.value.value, Value::Null | Value::Map(_));
     let mut all: Vec<Entry> = own.iter().filter(is_set).cloned().collect();
     if let Some(item) = given("env_file") {

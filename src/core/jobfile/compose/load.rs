@@ -1,7 +1,7 @@
 //! Makes one tree of all files of an application: fills in variables, adds what is included and
 //! extended, and merges. Paths in it begin at the directory of the first file.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -211,10 +211,28 @@ impl<'r> ComposeLoader<'r> {
                 let is_literal = !text.starts_with('$')
                     && !text.contains("${")
                     && has_dollar_in_password(field, text);
-                let look_up = |name: &str| self.variable(name, scope);
+                let (has_gap, has_unset) = (Cell::new(false), Cell::new(false));
+                let look_up = |name: &str| {
+                    let value = self.variable(name, scope);
+                    match &value {
+                        Some(value) if self.report.missing.is_incomplete(name, value) => {
+                            has_gap.set(true);
+                        }
+                        Some(_) => {}
+                        None => has_unset.set(true),
+                    }
+                    value
+                };
                 match self.report.budget.fill(text, &look_up, &mut unset) {
                     Ok(filled) => *text = filled,
                     Err(why) => self.report.add(node.at, field, why),
+                }
+                // In a list, a variable is written as `NAME=VALUE`.
+                for (name, value) in text.split_once('=').into_iter().chain([(field, &**text)]) {
+                    // A default that is not empty fills the gap.
+                    if has_gap.get() || !unset.is_empty() || (has_unset.get() && value.is_empty()) {
+                        self.report.missing.add(name, value);
+                    }
                 }
                 for name in unset {
                     if is_literal {
@@ -314,6 +332,7 @@ impl<'r> ComposeLoader<'r> {
             if let Some(loader) = &self.report.loader {
                 warn_of_unset_in(loader.as_ref(), &path, &unset);
             }
+            self.report.missing.add_file(&unset);
             match parsed {
                 Ok(found) => variables.extend(found),
                 Err(mistake) => {

@@ -64,6 +64,8 @@ pub struct ComposeFile {
 pub struct Application {
     /// Their project.
     pub project: ProjectName,
+    /// The project that the files or their `.env` name, whichever the user has chosen.
+    pub named_project: Option<String>,
     /// Those of active profiles, in the order of the files.
     pub jobs: Vec<JobSpec>,
     /// The names of all, also of other profiles.
@@ -103,14 +105,16 @@ pub fn read(
 ) -> Result<Application, ComposeError> {
     let mut report = Diagnostics::default();
     let (mut file_loader, problem) =
-        DotEnvLoader::load(file_loader, &choice.variables, &report.budget);
+        DotEnvLoader::load(file_loader, &choice.variables, &mut report);
     let named = project::name(&given, choice, &file_loader, &report.budget);
+    let named_project = project::named(&given, &file_loader, &report.budget);
+    let dot_env_name = file_loader.name_of(".env");
     file_loader.set("COMPOSE_PROJECT_NAME", &named);
     let dot_env = file_loader.variables.clone();
     report.loader = Some(Box::new(file_loader));
     report.is_interpolated = true;
     if let Some((message, kind)) = problem {
-        report.add_as(kind, Position::default(), ".env", message);
+        report.add_as(kind, Position::default(), &dot_env_name, message);
     }
     let mut loader = load::ComposeLoader::new(&mut report, dot_env);
     let tree = loader.load(given);
@@ -122,7 +126,7 @@ pub fn read(
         report.explain_spaces(i, &file.text);
     }
     match (report.finish(), found) {
-        (None, Some(found)) => Ok(found),
+        (None, Some(found)) => Ok(Application { named_project, ..found }),
         (problems, _) => {
             let mut problems = problems.unwrap_or_default();
             // What follows from a problem, such as an empty variable, is none of its own.

@@ -24,6 +24,6 @@ pub struct ComposeOptions {
     pub separate: bool,
     /// Variables that take precedence over the `.env` beside the first file.
     pub variables: BTreeMap<String, String>,
-    /// The absolute path of their file.
-    pub variables_file: Option<String>,
+    /// The contents of more files of variables, with their paths. No sent directory may have a copy.
+    pub variable_files: BTreeMap<Vec<u8>, String>,
 }

@@ -3,7 +3,7 @@
 use super::load::texts;
 use super::{ComposeFile, ComposeOptions};
 use crate::budget::ExpansionBudget;
-use crate::loader::FileLoader;
+use crate::loader::{DotEnvLoader, FileLoader};
 use crate::reader::Diagnostics;
 use crate::yaml;
 
@@ -15,11 +15,6 @@ pub(super) fn name(
     loader: &dyn FileLoader,
     budget: &ExpansionBudget,
 ) -> String {
-    let of_file = |file: &ComposeFile| {
-        let documents = yaml::documents_to_merge(&file.text, &mut Diagnostics::default());
-        let name = documents.iter().rev().find_map(|node| texts(node.get("name")?).pop())?;
-        budget.fill(&name, &|name| loader.variable(name), &mut Vec::new()).ok()
-    };
     let directory = || {
         let directory = loader.directory();
         directory.rsplit('/').next().unwrap_or_default().to_owned()
@@ -28,7 +23,36 @@ pub(super) fn name(
         if choice.separate { None } else { choice.project.as_ref().map(ToString::to_string) };
     let of_machine = || loader.variable("COMPOSE_PROJECT_NAME").filter(|name| !name.is_empty());
     let name = chosen.or_else(of_machine);
-    let name = name.or_else(|| given.iter().rev().find_map(of_file)).unwrap_or_else(directory);
+    let name = name.or_else(|| of_files(given, loader, budget)).unwrap_or_else(directory);
+    compose_name(&name)
+}
+
+/// The project that `.env` or the files name.
+pub(super) fn named(
+    given: &[ComposeFile],
+    loader: &DotEnvLoader,
+    budget: &ExpansionBudget,
+) -> Option<String> {
+    let of_dot_env = loader.variables.get("COMPOSE_PROJECT_NAME").filter(|name| !name.is_empty());
+    let name = of_dot_env.cloned().or_else(|| of_files(given, loader, budget))?;
+    Some(normalize_name(&compose_name(&name))).filter(|name| !name.is_empty())
+}
+
+/// The last `name` in the files.
+fn of_files(
+    given: &[ComposeFile],
+    loader: &dyn FileLoader,
+    budget: &ExpansionBudget,
+) -> Option<String> {
+    given.iter().rev().find_map(|file| {
+        let documents = yaml::documents_to_merge(&file.text, &mut Diagnostics::default());
+        let name = documents.iter().rev().find_map(|node| texts(node.get("name")?).pop())?;
+        budget.fill(&name, &|name| loader.variable(name), &mut Vec::new()).ok()
+    })
+}
+
+/// A name without the characters that Compose leaves out.
+fn compose_name(name: &str) -> String {
     let is_kept = |c: &char| c.is_ascii_lowercase() || c.is_ascii_digit() || "_-".contains(*c);
     let name: String = name.to_lowercase().chars().filter(is_kept).collect();
     name.trim_start_matches(['_', '-']).to_owned()

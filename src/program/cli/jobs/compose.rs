@@ -9,6 +9,7 @@ mod networks;
 mod prepare;
 mod send;
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -21,22 +22,23 @@ use self::discovery::{DiscoveredFiles, override_of};
 pub(crate) use self::host_paths::{guard_files, guard_new_files};
 pub(crate) use self::prepare::{Prepared, prepare, preview};
 pub(crate) use self::send::list_files;
-use super::job_file::{JobFile, LocalFiles, problem_lines, text_of};
+use super::job_file::{FileFlags, JobFile, LocalFiles, problem_lines, text_of};
 use super::stop::{JobActivity, has_job_file, jobs_in};
 use super::value_changes::ValueWaitFlags;
 use crate::access::secret;
 use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::{Exit, Failure};
-use crate::jobfile::Format;
 use crate::jobfile::compose::{Application, ComposeError, ComposeFile, ComposeOptions, read};
+use crate::jobfile::{FileLoader as _, Format};
 use crate::limits::JOB_FILE_BYTES_MAX;
 use crate::model::container::COMPOSE_SERVICE_LABEL;
+use crate::model::job::VolumeSource;
 use crate::model::name::JobId;
 use crate::model::secret::SecretId;
 use crate::output::format::{count, printable};
 use crate::output::{note, warn};
-use crate::target::ProjectFlag;
+use crate::target::{ProjectFlag, ProjectOrigin};
 use crate::view::job::JobChanged;
 use crate::view::plan::JobPlan;
 use crate::view::problem::FieldProblem;
@@ -47,6 +49,8 @@ use crate::view::volume::{ListVolumes, VolumePage};
 /// Flags for Compose files.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct ComposeFlags {
+    #[command(flatten)]
+    pub(crate) files: FileFlags,
     /// Compose files: also run the services of this profile; repeat for more, or * for all
     #[arg(
         long = "profile",
@@ -85,9 +89,11 @@ pub(crate) fn application(
     discovered: Option<&DiscoveredFiles>,
     flag: &ProjectFlag,
     flags: &ComposeFlags,
+    local: &LocalFiles,
 ) -> Result<(JobFile, Application), Failure> {
     let first = given.first().map(|(path, _)| path.clone()).unwrap_or_default();
     let directory = first.parent().map(Path::to_owned).unwrap_or_default();
+    let local = local.in_directory(directory);
     if let ([_], None) = (given.as_slice(), discovered)
         && let Some(beside) = override_of(&first)
     {
@@ -99,19 +105,21 @@ pub(crate) fn application(
     let files: Vec<ComposeFile> = given.into_iter().map(|(_, file)| file).collect();
     let choice = ComposeOptions {
         separate: false,
-        project: flag.explicit().cloned(),
+        project: flag
+            .chosen()
+            .and_then(|(project, origin)| (origin == ProjectOrigin::Flag).then(|| project.clone())),
         profiles: flags.profiles.clone(),
         only: flags.only.clone(),
         build: flags.build,
         spread: flags.spread,
         send_files: if flags.names_only { Some(false) } else { flags.send_files.then_some(true) },
         variables: discovered.map(|found| found.variables.clone()).unwrap_or_default(),
-        variables_file: discovered
-            .and_then(|_| std::path::absolute(".env").ok())
-            .map(|path| path.display().to_string()),
+        variable_files: variable_files(&local, discovered.is_some()),
     };
-    let found =
-        read(files, Box::new(LocalFiles { directory }), &choice).map_err(|why| to_failure(&why))?;
+    let found = read(files, Box::new(local.clone()), &choice).map_err(|why| to_failure(&why))?;
+    if !flags.names_only {
+        check_dot_env_mounts(&found, &local)?;
+    }
     let jobs = found.jobs.iter().map(crate::jobfile::writer::with_secrets).collect::<Vec<_>>();
     let text = Value::from(jobs).to_string();
     if text.len() > JOB_FILE_BYTES_MAX {
@@ -124,6 +132,38 @@ pub(crate) fn application(
             .hint("put large files into the image or a named volume, or mount an absolute path"));
     }
     Ok((JobFile { name, text, format: Format::Json, jobs: found.jobs.clone() }, found))
+}
+
+/// The files of variables by their contents: `.env`, also if it is replaced, and the chosen ones.
+fn variable_files(local: &LocalFiles, is_discovered: bool) -> BTreeMap<Vec<u8>, String> {
+    let chosen = local.env_files.files.iter().map(|(path, _)| path.clone());
+    let beside = (!local.env_files.is_empty()).then(|| local.directory.join(".env"));
+    let paths = chosen.chain(beside).chain(is_discovered.then(|| ".env".into()));
+    // A pipe can be read only once.
+    let read = paths.filter(|path| path.is_file()).filter_map(|path| {
+        let path = std::path::absolute(path).ok()?.display().to_string();
+        Some((LocalFiles::default().bytes(&path).ok()??, path))
+    });
+    read.collect()
+}
+
+/// Refuses the mount of a replaced `.env` from the node's disk, where it is not replaced.
+fn check_dot_env_mounts(application: &Application, local: &LocalFiles) -> Result<(), Failure> {
+    for job in &application.jobs {
+        for mount in job.tasks.iter().flat_map(|task| &task.volumes) {
+            if let VolumeSource::Path(path) = &mount.source
+                && local.is_replaced(path)
+            {
+                return Err(Failure::failed(printable(&format!(
+                    "{} mounts {path} from the node's disk, where {} can't replace it; use \
+                     env_file: .env, or --send-files",
+                    job.name,
+                    local.name_of(path)
+                ))));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// The problems of all files, each beside its line.
@@ -272,7 +312,7 @@ fn keeps_replicas(plan: &JobPlan) -> bool {
 }
 
 /// The job file of a job's current version.
-async fn spec_of(id: &JobId, context: &Context) -> Result<Value, Failure> {
+pub(super) async fn spec_of(id: &JobId, context: &Context) -> Result<Value, Failure> {
     let query = ReadSpec {
         project: Some(id.project.to_string()),
         version: None,

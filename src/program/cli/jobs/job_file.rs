@@ -1,22 +1,44 @@
 //! Reads job files and validates all of them before any is submitted.
 
+mod env_files;
+mod projects;
+#[cfg(test)]
+mod variable_tests;
+
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 
+use clap::Args;
+
+use self::env_files::EnvFiles;
+use self::projects::{ComposeTarget, check_dot_env, check_project};
 use super::compose::{self, ComposeFlags};
 use crate::failure::{Exit, Failure};
 use crate::jobfile::compose::{Application, ComposeFile, is_compose};
-use crate::jobfile::{self, FileListing, FileLoader, Format};
+use crate::jobfile::{self, FileListing, FileLoader, Format, MissingValues};
 use crate::limits::JOB_FILE_BYTES_MAX;
 use crate::model::expose::ExposeSpec;
 use crate::model::job::JobSpec;
-use crate::model::name::ProjectName;
+use crate::model::name::{JobId, ProjectName};
 use crate::model::problem::Problem;
 use crate::output::format::{count, printable};
 use crate::output::note;
 use crate::target::ProjectFlag;
 use crate::view::problem::FieldProblem;
+
+/// Flags of all commands that read job files or Compose files.
+#[derive(Debug, Clone, Default, Args)]
+pub(crate) struct FileFlags {
+    /// Read this file wherever .env would be read; repeat for more [default: COMPOSE_ENV_FILES]
+    #[arg(long, value_name = "FILE")]
+    env_file: Vec<PathBuf>,
+    /// Accept files that name several projects, although ORCH_PROJECT or the context names one
+    #[arg(long)]
+    several_projects: bool,
+}
 
 /// A valid job file.
 #[derive(Debug, Clone)]
@@ -34,6 +56,8 @@ pub(crate) struct JobFiles {
     pub(crate) files: Vec<JobFile>,
     /// The application that the Compose files among them define together.
     pub(crate) application: Option<Application>,
+    /// What jobs lack because its source is missing on this machine.
+    pub(crate) missing: BTreeMap<JobId, MissingValues>,
 }
 
 /// All files, or the problems of all of them. Jobs without a project get that of the flag. Without
@@ -47,16 +71,19 @@ pub(crate) fn read_all(
     let mut files = Vec::new();
     let mut failures = Vec::new();
     let mut of_compose = Vec::new();
-    let discovered = paths.is_empty().then(compose::discover).transpose()?;
+    let mut named = Vec::new();
+    let env_files = Rc::new(EnvFiles::choose(&compose.files.env_file)?);
+    let local = LocalFiles { env_files, ..LocalFiles::default() };
+    let discovered = paths.is_empty().then(|| compose::discover(&local)).transpose()?;
     for path in discovered.as_ref().map_or(paths, |found| &found.paths) {
-        match read(path, project) {
-            Ok(InputFile::Jobs(file)) => files.push(file),
+        match read(path, project, &local) {
+            Ok(InputFile::Jobs(file, projects)) => {
+                files.push(file);
+                named.extend(projects);
+            }
             Ok(InputFile::Compose(file)) => of_compose.push((path.clone(), file)),
             Err(failure) => failures.push(failure),
         }
-    }
-    if failures.is_empty() && !flag.is_default() {
-        check_project(&files, project)?;
     }
     if let Some(JobFile { name, .. }) = files.first()
         && (!compose.only.is_empty()
@@ -71,21 +98,33 @@ pub(crate) fn read_all(
         let what = format!("{flag} applies to Compose files, and {name} is a job file; remove one");
         return Err(Failure::usage(what));
     }
+    let first = of_compose.first().map(|(path, _)| path.with_file_name(".env"));
+    let mut dot_envs = discovered.as_ref().map(|_| PathBuf::from(".env")).into_iter().chain(first);
+    // Names alone take no variables into a project.
+    let dot_env = dot_envs
+        .find(|path| path.exists() && !path.is_dir())
+        .filter(|_| local.env_files.is_empty() && !compose.names_only);
     let mut application = None;
     if !of_compose.is_empty() {
-        match compose::application(of_compose, discovered.as_ref(), flag, compose) {
-            Ok((file, found)) => {
-                files.push(file);
-                application = Some(found);
-            }
+        match compose::application(of_compose, discovered.as_ref(), flag, compose, &local) {
+            Ok(found) => application = Some(found),
             Err(failure) => failures.push(failure),
         }
     }
     match failures.len() {
         0 => {
+            let target = application.as_ref().map(|(file, application)| ComposeTarget {
+                name: &file.name,
+                application,
+                dot_env,
+            });
+            check_project(&files, &named, target.as_ref(), flag, compose.files.several_projects)?;
+            target.map_or(Ok(()), |target| check_dot_env(&target, flag))?;
+            let (file, application) = application.unzip();
+            files.extend(file);
             check_unique_names(&files)?;
             check_unique_routes(&files)?;
-            return Ok(JobFiles { files, application });
+            return Ok(JobFiles { files, application, missing: local.missing.take() });
         }
         1 => return Err(failures.remove(0)),
         _ => {}
@@ -99,20 +138,6 @@ pub(crate) fn read_all(
         count(failures.len() as u64, "file", "files")
     );
     Err(Failure::failed(what).details(details.join("\n")))
-}
-
-/// Refuses files whose project contradicts `--project`: it is unclear which one is meant.
-fn check_project(files: &[JobFile], project: &ProjectName) -> Result<(), Failure> {
-    for file in files {
-        if let Some(job) = file.jobs.iter().find(|job| job.project != *project) {
-            let name = &file.name;
-            let own = &job.project;
-            let what = format!("{name}: project: {own} conflicts with --project {project}");
-            return Err(Failure::usage(format!("{what}; nothing was changed"))
-                .hint("remove one of the two"));
-        }
-    }
-    Ok(())
 }
 
 /// Refuses a job that is defined twice: the second definition would undo the first.
@@ -151,13 +176,32 @@ fn check_unique_routes(files: &[JobFile]) -> Result<(), Failure> {
 const ENV_FILE: &str = "env_file";
 
 /// Resolves a job file's references on this machine.
+#[derive(Clone, Default)]
 pub(crate) struct LocalFiles {
     /// The job file's directory; empty: the current one.
     pub(crate) directory: PathBuf,
+    pub(crate) env_files: Rc<EnvFiles>,
+    /// Shared by the loaders of one command.
+    missing: Rc<RefCell<BTreeMap<JobId, MissingValues>>>,
+}
+
+impl LocalFiles {
+    /// The loader for another file of the same command.
+    pub(crate) fn in_directory(&self, directory: PathBuf) -> Self {
+        Self { directory, ..self.clone() }
+    }
+
+    /// Whether a path is a `.env` in whose place the user has chosen other files.
+    pub(crate) fn is_replaced(&self, path: &str) -> bool {
+        self.env_files.replaces(&self.directory, path)
+    }
 }
 
 impl FileLoader for LocalFiles {
     fn bytes(&self, path: &str) -> Result<Option<Vec<u8>>, String> {
+        if self.is_replaced(path) {
+            return Ok(Some(self.env_files.text().into_bytes()));
+        }
         match bytes(&self.directory.join(path), false) {
             Ok(bytes) if bytes.len() > JOB_FILE_BYTES_MAX => {
                 Err(format!("it has more than {JOB_FILE_BYTES_MAX} bytes"))
@@ -180,7 +224,18 @@ impl FileLoader for LocalFiles {
     }
 
     fn list_files(&self, path: &str) -> FileListing {
+        if self.is_replaced(path) {
+            return FileListing::Files(vec![(String::new(), false)]);
+        }
         compose::list_files(&self.directory.join(path))
+    }
+
+    fn name_of(&self, path: &str) -> String {
+        if self.is_replaced(path) { self.env_files.name() } else { path.to_owned() }
+    }
+
+    fn report_missing(&self, job: JobId, missing: MissingValues) {
+        self.missing.borrow_mut().insert(job, missing);
     }
 
     fn variable(&self, name: &str) -> Option<String> {
@@ -194,7 +249,8 @@ impl FileLoader for LocalFiles {
 
 /// A file, by its detected kind.
 enum InputFile {
-    Jobs(JobFile),
+    /// With the projects that it names.
+    Jobs(JobFile, Vec<ProjectName>),
     Compose(ComposeFile),
 }
 
@@ -219,7 +275,7 @@ pub(crate) fn text_of(path: &Path, stdin: bool, name: &str) -> Result<String, Fa
 }
 
 /// `-` is stdin, whose format is detected from its text.
-fn read(path: &Path, project: &ProjectName) -> Result<InputFile, Failure> {
+fn read(path: &Path, project: &ProjectName, local: &LocalFiles) -> Result<InputFile, Failure> {
     let stdin = path == Path::new("-");
     let name = if stdin { "stdin".to_owned() } else { path.display().to_string() };
     let text = text_of(path, stdin, &name)?;
@@ -229,8 +285,9 @@ fn read(path: &Path, project: &ProjectName) -> Result<InputFile, Failure> {
     }
     let parent = if stdin { None } else { path.parent() };
     let directory = parent.map(Path::to_owned).unwrap_or_default();
+    let named = jobfile::named_projects(&text, format);
     match jobfile::read_with_loader(
-        Some(Box::new(LocalFiles { directory })),
+        Some(Box::new(local.in_directory(directory))),
         &text,
         format,
         project,
@@ -239,9 +296,9 @@ fn read(path: &Path, project: &ProjectName) -> Result<InputFile, Failure> {
         Ok(jobs) if text.contains(ENV_FILE) => {
             let whole = jobs.iter().map(crate::jobfile::writer::with_secrets).collect::<Vec<_>>();
             let text = serde_json::Value::from(whole).to_string();
-            Ok(InputFile::Jobs(JobFile { name, text, format: Format::Json, jobs }))
+            Ok(InputFile::Jobs(JobFile { name, text, format: Format::Json, jobs }, named))
         }
-        Ok(jobs) => Ok(InputFile::Jobs(JobFile { name, text, format, jobs })),
+        Ok(jobs) => Ok(InputFile::Jobs(JobFile { name, text, format, jobs }, named)),
         Err(problems) => Err(to_failure(&name, &text, problems)),
     }
 }
@@ -367,7 +424,7 @@ mod tests {
     fn variables_may_have_carriage_returns_and_dot_env_may_be_a_directory() {
         let (dir, _) = write("A=1\rB=2\r", "a.env");
         std::fs::create_dir(dir.path().join(".env")).unwrap();
-        let here = LocalFiles { directory: dir.path().to_owned() };
+        let here = LocalFiles::default().in_directory(dir.path().to_owned());
         assert_eq!(here.file("a.env"), Ok(Some("A=1\nB=2\n".to_owned())));
         assert_eq!(here.file(".env"), Ok(None));
     }

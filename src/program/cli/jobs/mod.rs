@@ -6,6 +6,7 @@ pub(crate) mod deploy;
 pub(crate) mod image;
 pub(crate) mod job_file;
 mod lost_nodes;
+mod lost_variables;
 pub(crate) mod noun;
 pub(crate) mod plan;
 pub(crate) mod progress;

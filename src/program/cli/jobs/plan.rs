@@ -10,13 +10,14 @@ use super::compose::{
     ComposeFlags, guard_files, orphans, preview, print_differences, print_project,
 };
 use super::job_file::{JobFiles, read_all};
+use super::lost_variables::losses;
 use super::release::submit::{PushedDigests, Submission};
 use super::unused_data::new_volume_line;
 use crate::context::Context;
 use crate::failure::{Exit, Outcome};
 use crate::observe::status::why_unplaced;
-use crate::output::Output;
 use crate::output::format::{count, job_name, ports, printable, replica_name};
+use crate::output::{Output, warn};
 use crate::target::ProjectFlag;
 use crate::view::job::FieldChange;
 use crate::view::plan::JobPlan;
@@ -69,7 +70,8 @@ enum PlanItem<'p> {
 
 pub(crate) async fn run(args: PlanArgs, context: &Context) -> Outcome {
     let paths = if args.file.is_empty() { &args.files } else { &args.file };
-    let JobFiles { mut files, application } = read_all(paths, &args.project, &args.compose)?;
+    let JobFiles { mut files, application, missing } =
+        read_all(paths, &args.project, &args.compose)?;
     let mut removes = Vec::new();
     if let Some(application) = &application {
         print_project(application);
@@ -103,6 +105,9 @@ pub(crate) async fn run(args: PlanArgs, context: &Context) -> Outcome {
         }
     };
     context.output.value(&items, || Vec::from_iter(items.iter().map(text)).join("\n"))?;
+    for loss in losses(&files, &missing, context).await? {
+        warn(&format!("{loss}; orch run needs --yes for that"));
+    }
     application.iter().for_each(print_differences);
     Ok(Exit::DONE)
 }

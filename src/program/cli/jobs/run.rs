@@ -8,6 +8,7 @@ use serde::Serialize;
 use super::compose::{ComposeFlags, Prepared, orphans, prepare, print_differences, print_project};
 use super::compose::{guard_files, guard_new_files};
 use super::job_file::{JobFile, JobFiles, read_all};
+use super::lost_variables::confirm_lost_variables;
 use super::plan::change_lines;
 use super::progress::{self, WaitTarget};
 use super::release::follow::{WaitDeadline, conclude, note_unfinished};
@@ -94,7 +95,7 @@ pub(crate) struct RunArgs {
     /// Submit only if this is the job's current version; 0: only if the job does not exist
     #[arg(long, value_name = "VERSION")]
     if_version: Option<u64>,
-    /// Don't ask on a terminal if a job would start without the data of a volume
+    /// Accept that a job starts without the data of a volume, or loses the value of a variable
     #[arg(long, short)]
     yes: bool,
 }
@@ -138,7 +139,7 @@ pub(crate) async fn run(args: RunArgs, context: &Context) -> Outcome {
 async fn submit(args: RunArgs, changed_images: &mut Vec<String>, context: &Context) -> Outcome {
     let compose = ComposeFlags { build: args.build, ..args.compose.clone() };
     let paths = if args.file.is_empty() { &args.files } else { &args.file };
-    let JobFiles { mut files, application } = read_all(paths, &args.project, &compose)?;
+    let JobFiles { mut files, application, missing } = read_all(paths, &args.project, &compose)?;
     if args.dry_run {
         application.iter().for_each(print_differences);
         guard_new_files(&mut files, application.as_ref());
@@ -160,6 +161,7 @@ async fn submit(args: RunArgs, changed_images: &mut Vec<String>, context: &Conte
     let confirmed = if args.yes {
         Vec::new()
     } else {
+        confirm_lost_variables(&files, &missing, context).await?;
         confirm_unused_data(&files, &args.project, context).await?
     };
     let removes = orphans(application.as_ref(), &files, args.remove_orphans, context).await?;

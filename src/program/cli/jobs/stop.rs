@@ -7,7 +7,7 @@ use clap::Args;
 use reqwest::Method;
 
 use super::compose::ComposeFlags;
-use super::job_file::{JobFiles, read_all};
+use super::job_file::{FileFlags, JobFiles, read_all};
 use super::lost_nodes::JobNodes;
 use super::source::warnings::ManualChange;
 use crate::client::ApiCall;
@@ -47,6 +47,8 @@ pub(crate) struct StopArgs {
     file: Vec<PathBuf>,
     #[command(flatten)]
     project: ProjectFlag,
+    #[command(flatten)]
+    file_flags: FileFlags,
     /// Delete the job and its history when its replicas have stopped
     #[arg(long)]
     pub(super) purge: bool,
@@ -117,11 +119,16 @@ pub(crate) async fn run(args: StopArgs, context: &Context) -> Outcome {
 /// The jobs of files that are not stopped, or all to purge; of Compose files, those of all profiles.
 async fn of_files(args: &StopArgs, context: &Context) -> Result<Vec<JobId>, Failure> {
     let read = |spread| {
-        read_all(&args.file, &args.project, &ComposeFlags { spread, ..ComposeFlags::all() })
+        let flags = ComposeFlags { spread, files: args.file_flags.clone(), ..ComposeFlags::all() };
+        read_all(&args.file, &args.project, &flags)
     };
     // Some files are valid only with --spread, for example with one host port for two services.
-    let JobFiles { files, application } =
-        read(false).or_else(|failure| read(true).map_err(|_| failure))?;
+    let JobFiles { files, application, .. } = read(false).or_else(|failure| {
+        // The project is only checked once the files are valid.
+        let is_about_project =
+            |other: &Failure| other.exit == Exit::USAGE && !other.hint.is_empty();
+        read(true).map_err(|other| if is_about_project(&other) { other } else { failure })
+    })?;
     let mut named: BTreeSet<JobId> = BTreeSet::new();
     named.extend(files.iter().flat_map(|file| &file.jobs).map(JobSpec::id));
     if let Some(Application { project, names, .. }) = application {

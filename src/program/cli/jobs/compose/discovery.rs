@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use crate::failure::Failure;
+use crate::jobfile::FileLoader as _;
 use crate::jobfile::compose::{DEFAULT_NAMES, OVERRIDES, dot_env};
 use crate::jobs::job_file::LocalFiles;
 use crate::output::format::printable;
@@ -18,9 +19,9 @@ pub(crate) struct DiscoveredFiles {
 }
 
 /// The files that `COMPOSE_FILE` names, or else those of the nearest directory that has one.
-pub(crate) fn discover() -> Result<DiscoveredFiles, Failure> {
-    let variables = dot_env(Box::new(LocalFiles { directory: PathBuf::new() }))
-        .map_err(|why| Failure::failed(format!(".env: {why}")))?;
+pub(crate) fn discover(local: &LocalFiles) -> Result<DiscoveredFiles, Failure> {
+    let variables = dot_env(Box::new(local.clone()))
+        .map_err(|why| Failure::failed(format!("{}: {why}", local.name_of(".env"))))?;
     let variable = |name: &str| {
         let value = std::env::var(name).ok().or_else(|| variables.get(name).cloned());
         value.filter(|value| !value.is_empty())

@@ -177,8 +177,12 @@ mod tests {
         );
         let name = "compose.yaml".to_owned();
         let given = vec![ComposeFile { name: name.clone(), text }];
-        let found =
-            read(given, Box::new(LocalFiles { directory }), &ComposeOptions::default()).unwrap();
+        let found = read(
+            given,
+            Box::new(LocalFiles::default().in_directory(directory)),
+            &ComposeOptions::default(),
+        )
+        .unwrap();
         let jobs = found.jobs.clone();
         let mut files = [JobFile { name, text: String::new(), format: Format::Json, jobs }];
         let sent =

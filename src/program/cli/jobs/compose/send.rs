@@ -103,7 +103,7 @@ mod tests {
                     let file = ComposeFile { name: "compose.yaml".to_owned(), text: text.clone() };
                     read(
                         vec![file],
-                        Box::new(LocalFiles { directory: directory.clone() }),
+                        Box::new(LocalFiles::default().in_directory(directory.clone())),
                         &options,
                     )
                 };

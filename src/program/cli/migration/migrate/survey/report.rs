@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use orch_migrate::site::EnsembleUsers;
 use serde::Serialize;
 
+use crate::failure::shell_word;
 use crate::marathon::Finding;
 use crate::output::format::{count, or_dash, printable};
 
@@ -87,11 +88,6 @@ fn ensemble_notes(users: &EnsembleUsers) -> [String; 2] {
     });
     let unknown = "unknown, as not every server answers cons; see 4lw.commands.whitelist";
     [znodes, format!("clients: {}", clients.as_deref().unwrap_or(unknown))]
-}
-
-fn shell_word(word: &str) -> String {
-    let is_plain = word.chars().all(|c| c.is_ascii_alphanumeric() || "-_=.:/".contains(c));
-    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', "'\\''")) }
 }
 
 impl SiteSurvey {
