@@ -289,7 +289,7 @@ fn callers_of_a_proxy_do_not_notice_that_a_host_is_gone() {
     let seen: Arc<Mutex<Vec<Result<String, String>>>> = Arc::default();
     let notes = seen.clone();
     let runtime = split.core.runtime();
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    orch::env::tls::install_provider();
     let client = reqwest::Client::builder().no_proxy().timeout(LONG).build().unwrap();
     let caller = client.clone();
     let calls = runtime.spawn(async move {

@@ -7,7 +7,9 @@ use std::str::FromStr;
 
 use crate::keys;
 use crate::limits::{EXPOSED_NAMES_MAX, EXPOSED_NUMBER_MAX, JOB_DELAY_MS_MAX};
-use crate::model::expose::{AuthTransport, Balance, ExposeSpec, HOST_ROUTED_PORTS, Mode, RouteKey, ServicePort};
+use crate::model::expose::{
+    AuthTransport, Balance, ExposeSpec, HOST_ROUTED_PORTS, Mode, RouteKey, ServicePort,
+};
 use crate::model::job::{JobKind, Protocol, TaskSpec};
 use crate::model::name::PortName;
 use crate::model::time::Millis;

@@ -95,7 +95,7 @@ pub(super) fn plain(
         timeout,
         concurrency: None,
         action: StepAction::Task(Box::new(TaskStep {
-        pipefail: false,
+            pipefail: false,
             spec: context.job(vec![task]).into(),
             run: None,
             resources: BTreeMap::new(),

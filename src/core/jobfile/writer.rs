@@ -20,9 +20,9 @@ use crate::model::dependency::{Dependency, DependencyCondition};
 use crate::model::health::ImageCheck;
 use crate::model::job::{
     CheckPort, ConfigFile, CountOrPercent, DisconnectPolicy, HealthCheck, JobKind, JobSpec,
-    NetworkMode, PortSpec, Probe, Promotion, Protocol, PullPolicy, RestartPolicy,
-    SharedNetwork, Subnet, TaskOptions, TaskRuntime, TaskSpec, UpdatePolicy, UpdateStrategy,
-    VolumeMount, VolumeSource,
+    NetworkMode, PortSpec, Probe, Promotion, Protocol, PullPolicy, RestartPolicy, SharedNetwork,
+    Subnet, TaskOptions, TaskRuntime, TaskSpec, UpdatePolicy, UpdateStrategy, VolumeMount,
+    VolumeSource,
 };
 use crate::model::name::{JobId, NetworkName};
 use crate::model::resources::ResourceRequest;

@@ -92,9 +92,9 @@ impl<'t> YamlTreeBuilder<'t, '_> {
         let mut found = None;
         while let Some((event, span)) = self.next()? {
             match event {
-                Event::StreamEnd => return Ok(None),
-                Event::DocumentStart(..) => self.anchors.clear(),
-                Event::DocumentEnd => {
+                Event::StreamEnd { .. } => return Ok(None),
+                Event::DocumentStart { .. } => self.anchors.clear(),
+                Event::DocumentEnd { .. } => {
                     let empty = || Node::new(marker_position(span.start), Value::Null);
                     return Ok(Some(found.unwrap_or_else(empty)));
                 }
@@ -132,21 +132,21 @@ impl<'t> YamlTreeBuilder<'t, '_> {
         }
         self.count(at, 1)?;
         let merge = match &event {
-            Event::Scalar(.., tag)
-            | Event::SequenceStart(.., tag)
-            | Event::MappingStart(.., tag) => self.merge_by(tag.as_deref()),
+            Event::Scalar { tag, .. }
+            | Event::SequenceStart { tag, .. }
+            | Event::MappingStart { tag, .. } => self.merge_by(tag.as_deref()),
             _ => MergeMode::Both,
         };
         let (value, anchor) = match event {
-            Event::Alias(id) => return self.alias(id, at, depth).map(Some),
-            Event::Scalar(text, style, anchor, tag) => {
+            Event::Alias { anchor_id, .. } => return self.alias(anchor_id, at, depth).map(Some),
+            Event::Scalar { value: text, style, anchor_id: anchor, tag, .. } => {
                 (self.scalar(&text, style, tag.as_deref(), at), anchor)
             }
-            Event::SequenceStart(_, anchor, tag) => {
+            Event::SequenceStart { anchor_id: anchor, tag, .. } => {
                 self.check_tag(tag.as_deref(), at);
                 (Value::List(self.list(depth)?), anchor)
             }
-            Event::MappingStart(_, anchor, tag) => {
+            Event::MappingStart { anchor_id: anchor, tag, .. } => {
                 self.check_tag(tag.as_deref(), at);
                 (Value::Map(self.map(depth)?), anchor)
             }
@@ -187,7 +187,7 @@ impl<'t> YamlTreeBuilder<'t, '_> {
     fn list(&mut self, depth: usize) -> Result<Vec<Node>, ParseAborted> {
         let mut items = Vec::new();
         while let Some((event, span)) = self.next()? {
-            if matches!(event, Event::SequenceEnd) {
+            if matches!(event, Event::SequenceEnd { .. }) {
                 break;
             }
             items.extend(self.node(event, span, depth + 1)?);
@@ -199,10 +199,10 @@ impl<'t> YamlTreeBuilder<'t, '_> {
         let mut entries = Vec::new();
         let mut merged = Vec::new();
         while let Some((event, span)) = self.next()? {
-            if matches!(event, Event::MappingEnd) {
+            if matches!(event, Event::MappingEnd { .. }) {
                 break;
             }
-            let plain = matches!(event, Event::Scalar(_, ScalarStyle::Plain, ..));
+            let plain = matches!(event, Event::Scalar { style: ScalarStyle::Plain { .. }, .. });
             let Some(key) = self.node(event, span, depth + 1)? else { continue };
             let Some(value) = self.value_of_key(depth)? else { break };
             let text = match key.value {
@@ -229,7 +229,7 @@ impl<'t> YamlTreeBuilder<'t, '_> {
 
     fn value_of_key(&mut self, depth: usize) -> Result<Option<Node>, ParseAborted> {
         while let Some((event, span)) = self.next()? {
-            if matches!(event, Event::MappingEnd) {
+            if matches!(event, Event::MappingEnd { .. }) {
                 return Ok(None);
             }
             if let Some(node) = self.node(event, span, depth + 1)? {
@@ -290,7 +290,9 @@ impl<'t> YamlTreeBuilder<'t, '_> {
 
     fn scalar(&mut self, text: &str, style: ScalarStyle, tag: Option<&Tag>, at: Position) -> Value {
         self.check_tag(tag, at);
-        if style != ScalarStyle::Plain || tag.and_then(Tag::core_suffix) == Some("str") {
+        if !matches!(style, ScalarStyle::Plain { .. })
+            || tag.and_then(Tag::core_suffix) == Some("str")
+        {
             return Value::Text(text.to_owned());
         }
         if self.merges && is_typed_in_compose(text) {

@@ -201,7 +201,8 @@ impl<'s> ServicePass<'_, 's> {
         home.is_none_or(|home| {
             let node = self.pass.state.node(home);
             node.is_some_and(|node| {
-                (node.is_schedulable() || self.pass.state.takes_for_data(node, self.id, spec, index))
+                (node.is_schedulable()
+                    || self.pass.state.takes_for_data(node, self.id, spec, index))
                     && refusal_when_empty(self.pass.state, spec, node).is_none()
             })
         })

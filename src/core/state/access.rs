@@ -20,8 +20,8 @@ use crate::limits::{
     API_TOKENS_MAX, AUTHORITIES_MAX, JOIN_TOKEN_KEPT_MS, JOIN_TOKENS_MAX, USER_LOGINS_MAX,
 };
 use crate::model::access::{
-    ANONYMOUS_TOKEN, Admission, ApiToken, Authority, BrowserSession, Digest, IssuedCertificate, JoinToken, KeyId,
-    MemberId, MemberRole,
+    ANONYMOUS_TOKEN, Admission, ApiToken, Authority, BrowserSession, Digest, IssuedCertificate,
+    JoinToken, KeyId, MemberId, MemberRole,
 };
 use crate::model::issuer::{TokenHolder, User};
 use crate::model::name::{NodeName, ProjectName, ServerName, TokenName};
@@ -309,7 +309,8 @@ impl Table for AccessTable {
         let admissions = self.secret_admissions.iter().cloned().map(AccessRow::SecretAdmission);
         let declared = self.declared_tokens.iter().copied().map(AccessRow::DeclaredToken);
         let ended = self.ended_sessions.iter();
-        let ended = ended.map(|(token, ended)| AccessRow::EndedSessions(token.clone(), ended.clone()));
+        let ended =
+            ended.map(|(token, ended)| AccessRow::EndedSessions(token.clone(), ended.clone()));
         authorities
             .chain(join_tokens)
             .chain(members)

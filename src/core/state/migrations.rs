@@ -163,7 +163,9 @@ impl State {
         let mut started = Vec::new();
         if let Some(job) = job {
             started.extend(self.live_of(id).map(|alloc| &**alloc).filter(|alloc| {
-                alloc.is_active() && alloc.began_at.is_some() && is_batch(job.spec_of(alloc.version))
+                alloc.is_active()
+                    && alloc.began_at.is_some()
+                    && is_batch(job.spec_of(alloc.version))
             }));
         }
         let first = started.iter().map(|alloc| alloc.created_at).min();

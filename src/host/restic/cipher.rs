@@ -34,7 +34,7 @@ impl RepositoryCipher {
 
     pub(crate) fn encrypt(&self, plain: &[u8]) -> io::Result<Vec<u8>> {
         let mut nonce = Nonce::<Aes256CtrPoly1305Aes>::default();
-        let random = rustls::crypto::ring::default_provider().secure_random;
+        let random = orch_env::tls::provider().secure_random;
         random.fill(&mut nonce).map_err(|_| io::Error::other("no random numbers"))?;
         let sealed = self.cipher().encrypt(&nonce, plain).map_err(io::Error::other)?;
         Ok([&nonce[..], &sealed].concat())

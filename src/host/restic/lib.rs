@@ -41,7 +41,7 @@ const UNLOCK_TIMEOUT: Duration = Duration::from_secs(10);
 pub fn worker() {
     // Its parent and the host's tasks matter more.
     let _ = std::fs::write("/proc/self/oom_score_adj", "1000");
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    orch_env::tls::install_provider();
     progress::start_reports();
     let result = run().map_err(|error| outcome::worker_error(&error));
     let (unlocked, waiting) = mpsc::channel();

@@ -313,7 +313,8 @@ pub fn verify(input: impl Read) -> Result<SnapshotContents, SnapshotError> {
             SnapshotRow::Acl(_) => contents.acls += 1,
             SnapshotRow::Node(node) => {
                 contents.nodes += 1;
-                let owner = EphemeralOwner::among(node.stat.ephemeral_owner, |id| sessions.contains(&id));
+                let owner =
+                    EphemeralOwner::among(node.stat.ephemeral_owner, |id| sessions.contains(&id));
                 contents.ttl_nodes += u64::from(matches!(owner, EphemeralOwner::Ttl(_)));
             }
         }

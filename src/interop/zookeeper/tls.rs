@@ -90,7 +90,7 @@ pub fn acceptor(
         (None, Some(cluster)) => cluster,
         (None, None) => return Err(TlsError::Pair("both are missing".to_owned())),
     };
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = orch_env::tls::provider();
     let builder = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(|error| TlsError::Pair(error.to_string()))?;

@@ -364,7 +364,7 @@ fn in_runtime(command: impl Future<Output = Outcome>) -> Outcome {
 /// Installs the crypto provider that TLS and the HTTP client need.
 pub(super) fn install_crypto() {
     // Fails only if a provider is already installed, which is fine.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    orch_env::tls::install_provider();
 }
 
 /// Runs the commands that send requests to a server.

@@ -402,6 +402,7 @@ impl CommitTrial {
         keep_directory_volumes(&self.state, std::slice::from_mut(&mut spec));
         check_jobs(&self.caller, &self.state, Verb::Write, std::slice::from_ref(&spec))?;
         check_directories(&self.state, std::slice::from_ref(&spec))?;
+        crate::control::admission::add_defaults(&self.state, std::slice::from_mut(&mut spec))?;
         allow_existing(&self.caller, &self.state, &mut spec);
         self.state.secrets().check(&spec)?;
         let id = spec.id();

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use parking_lot::RwLock;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::client::{Resumption, WebPkiServerVerifier};
-use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
@@ -26,6 +25,7 @@ use crate::clock::SharedClock;
 use crate::model::access;
 use crate::model::time::Timestamp;
 use crate::net::OldServerError;
+use crate::tls::provider;
 
 /// Certificates that TLS can't use.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -60,10 +60,6 @@ impl TimeProvider for TlsClock {
     fn current_time(&self) -> Option<UnixTime> {
         Some(self.now())
     }
-}
-
-pub(super) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
 }
 
 /// The certificates of a member, and the TLS configuration built from them.

@@ -9,12 +9,12 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 use zeroize::Zeroizing;
 
-use super::credentials::provider;
 use super::identity::validity;
 use super::keyring::KeyringError;
 use super::signer::Signer;
 use crate::model::certificate::{Certificate, CertificateOrigin, RawBytes};
 use crate::model::expose::HostPattern;
+use crate::tls::provider;
 
 /// The purpose for which the keys of such certificates are sealed.
 const PURPOSE: &str = "certificate of a service";

@@ -18,7 +18,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use super::authority::{AuthorityError, MemberKey};
-use super::credentials::{CredentialsError, TlsClock, provider, verifier};
+use super::credentials::{CredentialsError, TlsClock, verifier};
 use super::keyring::{Keyring, KeyringError};
 use super::members::{server_name, with_remedy};
 use super::secret::{JoinSecret, digest};
@@ -29,6 +29,7 @@ use crate::remedy::move_entry_aside;
 use crate::rpc;
 use crate::rpc::v1::admission_client::AdmissionClient;
 use crate::rpc::v1::{AdmitRequest, KeysRequest, RenewRequest};
+use crate::tls::provider;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);

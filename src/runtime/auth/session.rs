@@ -61,7 +61,9 @@ impl Signer {
         token: &[u8],
     ) -> Result<[String; 2], KeyringError> {
         let numbers = [session.opened_at.0, session.id].map(u64::to_be_bytes);
-        split_secret(&self.seal(PURPOSE, &Zeroizing::new([numbers.as_flattened(), token].concat()))?)
+        split_secret(
+            &self.seal(PURPOSE, &Zeroizing::new([numbers.as_flattened(), token].concat()))?,
+        )
     }
 
     /// A session and the secret of its token; none unless this cluster has sealed them.

@@ -16,9 +16,10 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::config::WebFiles;
-use super::credentials::{Credentials, provider};
+use super::credentials::Credentials;
 use crate::disk::read_setting;
 use crate::tls::ClientTrust;
+use crate::tls::provider;
 
 /// Interval at which the files are checked for changes.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(5);

@@ -15,9 +15,9 @@ use openraft::async_runtime::WatchReceiver as _;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, MissedTickBehavior};
 
-use super::log_disk::SafetyStop;
 use super::core::{Checksums, Core};
 use super::handle::Leadership;
+use super::log_disk::SafetyStop;
 use super::peers::{CallError, JoinCall, PeerCall, PeerReply};
 use super::state_machine::Checkpoint;
 use super::types::Member;
@@ -398,16 +398,19 @@ pub(super) async fn compare_checksums(core: Arc<Core>) {
         if let Some((index, mine)) = mine
             && *mine != theirs.checksum
         {
-            core.stay_out(SafetyStop::OtherState, format!(
-                "this server's state at entry {index} differs from that of the leader, {} \
+            core.stay_out(
+                SafetyStop::OtherState,
+                format!(
+                    "this server's state at entry {index} differs from that of the leader, {} \
                  ({mine:016x}, {:016x} there). To replace this server, remove it from the cluster \
                  (`orch server remove {}`), {}, and start it with --join. Keep what you moved for \
                  a bug report",
-                leader.name,
-                theirs.checksum,
-                core.me.name,
-                move_aside(SERVER_MEMBERSHIP, Some(&core.config.data_dir))
-            ));
+                    leader.name,
+                    theirs.checksum,
+                    core.me.name,
+                    move_aside(SERVER_MEMBERSHIP, Some(&core.config.data_dir))
+                ),
+            );
         }
     }
 }

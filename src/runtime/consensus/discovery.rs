@@ -13,9 +13,9 @@ use openraft::Instant as _;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::log_disk::SafetyStop;
 use super::background::{LEADERLESS_MAX, Ticker};
 use super::core::Core;
+use super::log_disk::SafetyStop;
 use super::peers::{CallError, PeerCall, PeerReply, PeerStatus};
 use crate::env::remedy::{SERVER_MEMBERSHIP, move_aside};
 use crate::model::name::ServerName;

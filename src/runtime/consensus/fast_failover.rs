@@ -12,8 +12,8 @@ use std::time::Duration;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
 use tokio::time::Instant;
 
-use super::log_disk::SafetyStop;
 use super::core::Core;
+use super::log_disk::SafetyStop;
 use super::peers::{CallError, PeerCall, PeerReply};
 use super::types::TypeConfig;
 use crate::env::remedy::{SERVER_MEMBERSHIP, move_aside};

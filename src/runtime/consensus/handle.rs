@@ -461,7 +461,10 @@ impl Consensus {
     }
 
     /// Waits until the members are others than `known`, and returns them; none once Raft has ended.
-    pub fn changed_members<'a>(&'a self, known: &'a [Server]) -> BoxFuture<'a, Option<Vec<Server>>> {
+    pub fn changed_members<'a>(
+        &'a self,
+        known: &'a [Server],
+    ) -> BoxFuture<'a, Option<Vec<Server>>> {
         Box::pin(async move {
             let mut servers = self.core.raft.server_metrics();
             loop {

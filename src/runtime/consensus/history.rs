@@ -18,9 +18,9 @@ use openraft::raft::AppendEntriesRequest;
 use tokio::sync::watch;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::log_disk::SafetyStop;
 use super::core::Core;
 use super::handle::View;
+use super::log_disk::SafetyStop;
 use super::peers::PeerCall;
 use super::raft_log::RaftLog;
 use super::types::{Entry, LogId, Payload, TypeConfig, Vote};

@@ -13,9 +13,9 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tonic::Status;
 
-use super::log_disk::SafetyStop;
 use super::core::Core;
 use super::handle::Consensus;
+use super::log_disk::SafetyStop;
 use super::peers::{CallError, JoinCall, PeerCall, PeerStatus};
 use super::services::status_of;
 use crate::env::remedy::{SERVER_MEMBERSHIP, move_aside};

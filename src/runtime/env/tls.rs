@@ -22,8 +22,22 @@ use rustls::{
 pub use self::refusal::{CertificateRefusal, cause, explain};
 pub use self::trusted::TrustedCertificates;
 
+#[expect(
+    deprecated,
+    reason = "ring lacks post-quantum algorithms, but is needed anyway for keys and tokens"
+)]
 static PROVIDER: LazyLock<Arc<CryptoProvider>> =
     LazyLock::new(|| Arc::new(crypto::ring::default_provider()));
+
+/// The cryptography of all TLS connections.
+pub fn provider() -> Arc<CryptoProvider> {
+    PROVIDER.clone()
+}
+
+/// Makes libraries use [`provider`]. Further calls change nothing.
+pub fn install_provider() {
+    let _ = CryptoProvider::clone(&PROVIDER).install_default();
+}
 
 fn algorithms() -> &'static WebPkiSupportedAlgorithms {
     &PROVIDER.signature_verification_algorithms

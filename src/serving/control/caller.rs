@@ -10,7 +10,9 @@ use crate::auth::client_certs::Chain;
 use crate::control::Problem;
 use crate::control::audit::AuditRecord;
 use crate::control::trace::RequestTrace;
-use crate::model::access::{BrowserSession, ANONYMOUS_TOKEN, ApiToken, Kind, Permission, Role, Verb};
+use crate::model::access::{
+    ANONYMOUS_TOKEN, ApiToken, BrowserSession, Kind, Permission, Role, Verb,
+};
 use crate::model::name::ProjectName;
 use crate::model::role::RoleRule;
 use crate::state::State;

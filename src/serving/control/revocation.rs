@@ -145,7 +145,8 @@ impl TrackedConnection {
             !token.has_expired(now)
                 && is_current(state, token)
                 && session.is_none_or(|session| {
-                    !session.has_expired(now) && !state.access().has_logged_out(&token.name, session)
+                    !session.has_expired(now)
+                        && !state.access().has_logged_out(&token.name, session)
                 })
                 && roles.iter().flatten().all(is_kept)
                 && granted.iter().all(|had| bound.contains(had))

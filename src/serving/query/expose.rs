@@ -6,8 +6,8 @@ use crate::model::expose::{ExposeSpec, Mode};
 use crate::model::job::JobSpec;
 use crate::model::name::PortName;
 use crate::state::State;
-use crate::view::route::CLEAR_TEXT_PROBLEM;
 use crate::view::job::ExposedPort;
+use crate::view::route::CLEAR_TEXT_PROBLEM;
 
 pub fn port(state: &State, spec: &JobSpec, name: &PortName, exposed: &ExposeSpec) -> ExposedPort {
     let passthrough = (exposed.mode == Mode::Tls).then_some("mode: tls");

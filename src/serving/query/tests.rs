@@ -583,7 +583,7 @@ proptest! {
         let limit = (cpu + more_cpu).min(1_024_000);
         spec.tasks[0].resources = ResourceRequest { disk: Some(disk), ..ResourceRequest::default() }
             .with_memory(Some(memory), Some(memory + more_memory))
-            .with_cpu(Some(cpu), Some(limit).filter(|_| more_cpu > 0));
+            .with_cpu(Some(cpu), (more_cpu > 0).then_some(limit));
         spec.tasks[0].stop_grace = Millis(grace);
         spec.restart.attempts = attempts;
         spec.restart.delay_min = Millis(least);

@@ -41,7 +41,7 @@ pub(super) fn declare(cluster: &mut Cluster, added: &[&str]) {
 
 /// Status and body, as a kubelet gets them: a waiting server has no certificate to verify.
 fn probe(cluster: &Cluster, name: &str, path: &str) -> Result<(u16, String), String> {
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    orch::env::tls::install_provider();
     let url = format!("https://{}{path}", cluster.api_address(name));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let reply: reqwest::Result<(u16, String)> = runtime.block_on(async {

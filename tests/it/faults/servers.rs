@@ -79,7 +79,7 @@ fn address(at: usize) -> String {
 impl Servers {
     /// Servers `s1` to `sN`, all of them voters.
     pub fn start(setup: Setup) -> Self {
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        orch::env::tls::install_provider();
         let directory = tempfile::Builder::new().prefix("orch-it-").tempdir().unwrap();
         let hub = Namespace::hub(HUB);
         let preload = setup.preload.then(|| Preload::build(directory.path()));

@@ -149,13 +149,16 @@ pub(super) struct MockAuthority {
 impl MockAuthority {
     /// Writes the certificate of its server to `root`.
     pub(super) fn start(root: &Path) -> Self {
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        orch::env::tls::install_provider();
         let address = LoopbackAddress::next().port(14_000);
         let runtime = super::runtime();
         let made = rcgen::generate_simple_self_signed([address.ip().to_string()]).unwrap();
         std::fs::write(root, made.cert.pem()).unwrap();
         let key = PrivateKeyDer::Pkcs8(made.signing_key.serialize_der().into());
-        let tls = rustls::ServerConfig::builder().with_no_client_auth();
+        let tls = rustls::ServerConfig::builder_with_provider(orch::env::tls::provider())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_no_client_auth();
         let tls = tls.with_single_cert(vec![made.cert.der().clone()], key).unwrap();
         let listener = runtime.block_on(TcpListener::bind(address)).unwrap();
         let listener = TlsListener(listener, Arc::new(tls).into());

@@ -1,7 +1,5 @@
 //! A server that lags behind refuses nothing that it can't check.
 
-use std::sync::Arc;
-
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd,
 };
@@ -41,7 +39,7 @@ fn certified_client(cluster: &Cluster, issuer: &str, until: i32) -> Http {
     for certificate in CertificateDer::pem_slice_iter(&trusted) {
         roots.add(certificate.unwrap()).unwrap();
     }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = orch::env::tls::provider();
     let tls = rustls::ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .unwrap()

@@ -68,7 +68,7 @@ fn clients_of_zookeeper_get_the_cluster_s_certificate() {
     let mut roots = RootCertStore::empty();
     let file = cluster.login("s1").unwrap().0;
     roots.add(CertificateDer::from_pem_file(file).unwrap()).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = orch::env::tls::provider();
     let config = rustls::ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .unwrap()

@@ -67,14 +67,17 @@ impl GitServer {
     }
 
     pub fn serve(scheme: &str, made: &CertifiedKey<KeyPair>) -> Self {
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        orch::env::tls::install_provider();
         let root = tempfile::tempdir().unwrap();
         run(git_in(root.path()).args(["init", "-q", "-b", "main", "repo.git"]));
         let state = GitServerState { root: root.path().to_owned(), ..GitServerState::default() };
         let state = Arc::new(Mutex::new(state));
         let router: axum::Router = axum::Router::new().fallback(answer).with_state(state.clone());
         let key = PrivateKeyDer::Pkcs8(made.signing_key.serialize_der().into());
-        let tls = rustls::ServerConfig::builder().with_no_client_auth();
+        let tls = rustls::ServerConfig::builder_with_provider(orch::env::tls::provider())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_no_client_auth();
         let tls = tls.with_single_cert(vec![made.cert.der().clone()], key).unwrap();
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         listener.set_nonblocking(true).unwrap();

@@ -62,7 +62,7 @@ pub fn tls_config(authorities: &str, ahead: i64) -> rustls::ClientConfig {
     for certificate in CertificateDer::pem_slice_iter(authorities.as_bytes()) {
         roots.add(certificate.unwrap()).unwrap();
     }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = orch::env::tls::provider();
     rustls::ClientConfig::builder_with_details(provider, Arc::new(ShiftedClock(ahead)))
         .with_safe_default_protocol_versions()
         .unwrap()
@@ -94,7 +94,7 @@ impl Http {
 
     fn of(base: String, authorities: Vec<reqwest::Certificate>, token: Option<String>) -> Self {
         // Fails if it is installed already, which is fine.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        orch::env::tls::install_provider();
         let client = client(&authorities, None, TIMEOUT);
         Self { base, client, authorities, tls: None, token, runtime: RUNTIME.clone() }
     }

@@ -20,7 +20,7 @@ mod name_server;
 mod namespace;
 mod process;
 pub mod provider;
-mod small_disk;
+pub(crate) mod small_disk;
 pub mod strict;
 mod wait;
 pub mod writer;

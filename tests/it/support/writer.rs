@@ -33,7 +33,7 @@ pub struct AcknowledgedWrite {
 impl Writers {
     /// Starts `count` of them against servers at these API addresses.
     pub fn start(count: usize, servers: &[String]) -> Self {
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        orch::env::tls::install_provider();
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(2)
             .enable_all()

@@ -64,7 +64,10 @@ const SERVICE_WITHOUT_OPTIONS: &[ComposeKey] = &[
     same("network_mode", "bridge, host or none"),
     same("depends_on", "all conditions, and restart"),
     same("links", "a dependency with restart, and an alias on the service's networks"),
-    same("healthcheck", "else the image's; a service that fails it gets no traffic, and keeps running"),
+    same(
+        "healthcheck",
+        "else the image's; a service that fails it gets no traffic, and keeps running",
+    ),
     same("restart", "see above"),
     same("labels", "of the job and its containers"),
     same("user", ""),

@@ -9,8 +9,8 @@ use super::advice::{UNMOUNTED_DISK, listing_advice, recover_advice, use_command}
 use super::table::{CopyId, CopyStatus, RecordOrigin, Volume, VolumeUser};
 use crate::model::allocation::Allocation;
 use crate::model::job::{JobKind, JobSpec, VolumeSource};
-use crate::model::node::Node;
 use crate::model::name::{JobId, NodeName, ProjectName};
+use crate::model::node::Node;
 use crate::model::node::NodeState;
 use crate::model::source::ItemKey;
 use crate::model::volume::{VolumeGrant, VolumeId, VolumeUse, remedies, rolled_back_text};

@@ -161,8 +161,11 @@ impl ZkImport {
     }
 
     fn apply_rows(&mut self, bytes: &[u8], format: u32) -> Result<(), String> {
-        let check =
-            if Rule::ZkEnsembleData.applies_at(format) { path::check_existing } else { path::check };
+        let check = if Rule::ZkEnsembleData.applies_at(format) {
+            path::check_existing
+        } else {
+            path::check
+        };
         let mut reader = Reader::new(bytes);
         let mut siblings = SiblingBatch::default();
         while !reader.rest().is_empty() {

@@ -145,7 +145,8 @@ fn decode_delta(base: i64, distance: u64) -> i64 {
 impl Znode {
     /// A znode at `path` without children.
     pub(super) fn new(path: &str, data: Option<&[u8]>, acl: AclId, stat: StatPersisted) -> Self {
-        let numbers = ZnodeFields { stat, acl, children: 0, crc: 0, has_data: false, has_session: false };
+        let numbers =
+            ZnodeFields { stat, acl, children: 0, crc: 0, has_data: false, has_session: false };
         Self::with_data(path, numbers, data)
     }
 

@@ -14,7 +14,11 @@ impl ZnodeTree {
     ///
     /// # Errors
     /// If a part can't be decoded; the tree may contain the other parts, and can't be used.
-    pub(super) fn replay(&mut self, transaction: &Transaction<'_>, format: u32) -> Result<(), Error> {
+    pub(super) fn replay(
+        &mut self,
+        transaction: &Transaction<'_>,
+        format: u32,
+    ) -> Result<(), Error> {
         let header = &transaction.header;
         self.zxid = header.zxid;
         match &transaction.txn {

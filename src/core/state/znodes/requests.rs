@@ -249,7 +249,8 @@ impl ApplyContext<'_> {
         tree.last_session = id;
         tree.zxid += 1;
         let password = password.unwrap_or_else(|| imported_password(id));
-        tree.sessions.insert(id, Session { timeout, password, attachment, is_like_ttl: false }.into());
+        tree.sessions
+            .insert(id, Session { timeout, password, attachment, is_like_ttl: false }.into());
         ConnectReply { protocol_version: 0, timeout, session_id: id, password, read_only: None }
     }
 

@@ -42,10 +42,10 @@ pub fn imported_password(id: i64) -> [u8; 16] {
     const MASK: u64 = (1 << 48) - 1;
     let mut seed = ((id ^ SECRET) as u64 ^ MULTIPLIER) & MASK;
     let mut password = [0; 16];
-    for word in password.chunks_exact_mut(4) {
+    for word in password.as_chunks_mut::<4>().0 {
         seed = seed.wrapping_mul(MULTIPLIER).wrapping_add(0xB) & MASK;
         let next = (seed >> 16) as u32;
-        word.copy_from_slice(&next.to_le_bytes());
+        *word = next.to_le_bytes();
     }
     password
 }

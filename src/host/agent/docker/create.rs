@@ -168,7 +168,7 @@ pub(super) async fn start_existing(
 ) -> Result<(), RuntimeError> {
     let mut started = Ok(());
     for _ in 0..START_ATTEMPTS {
-        started = engine.start_container(id, None).await;
+        started = engine.start_container(id, None).await.map(drop);
         if !started.as_ref().is_err_and(|why| has_runtime_died(&why.to_string())) {
             break;
         }

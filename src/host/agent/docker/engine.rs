@@ -435,7 +435,7 @@ impl Runtime for Docker {
             let engine = self.engine.with_timeout(grace + STOP_MARGIN);
             let seconds = i32::try_from(grace.as_millis().div_ceil(1000)).unwrap_or(i32::MAX);
             let options = StopContainerOptionsBuilder::new().t(seconds).build();
-            engine.stop_container(handle, Some(options)).await.map_err(error)
+            engine.stop_container(handle, Some(options)).await.map(drop).map_err(error)
         }
         .boxed()
     }

@@ -180,7 +180,7 @@ impl Certificates {
     /// Never with this build's TLS library.
     pub fn new(issuer: Arc<dyn Issuer>, directory: Option<&Path>) -> Result<Self, rustls::Error> {
         let known = Arc::new(CertResolver::default());
-        let provider = Arc::new(ring::default_provider());
+        let provider = orch_env::tls::provider();
         let mut config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
             .with_no_client_auth()

@@ -185,7 +185,7 @@ fn start_orch(node: &str, number: u16, count: u64, expose: &str, config: Config)
         restricted,
         ..Default::default()
     };
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    orch_env::tls::install_provider();
     let services = Services::default();
     let env = Env::machine();
     services.apply(v1::Services { all: true, services: vec![service], ..Default::default() });

@@ -210,7 +210,8 @@ impl DataDirSource {
         // The name of a snapshot is that of an applied transaction, also if the file is damaged. The
         // beginning of an epoch is none.
         let mut named = self.directory.snapshots().iter().rev();
-        let later = named.find(|file| file.zxid > *zxid.max(exact_from) && !begins_epoch(file.zxid));
+        let later =
+            named.find(|file| file.zxid > *zxid.max(exact_from) && !begins_epoch(file.zxid));
         Ok(if self.lacks_logs() {
             Some(format!(
                 "there are no transaction logs (log.*): writes after {zxid:#x} are missing"

@@ -149,7 +149,8 @@ impl Inventory {
         self.restricted += u64::from(node.acl != OPEN_ACL_KEY);
         let known = node.acl == OPEN_ACL_KEY || self.acl_keys.contains(&node.acl);
         self.unknown_acls += u64::from(!known);
-        match EphemeralOwner::among(node.stat.ephemeral_owner, |id| self.session_ids.contains(&id)) {
+        match EphemeralOwner::among(node.stat.ephemeral_owner, |id| self.session_ids.contains(&id))
+        {
             EphemeralOwner::Persistent => {}
             EphemeralOwner::Session(session) => {
                 self.ephemerals += 1;

@@ -21,7 +21,6 @@ use crate::output::format::{
 };
 use crate::output::{Cell, Output};
 use crate::target::{JobRef, ProjectFlag};
-use crate::view::route::{CLEAR_TEXT_PROBLEM, RouteRow};
 use crate::view::Page;
 use crate::view::allocation::{AllocationRow, CheckRow};
 use crate::view::image::ImageView;
@@ -30,6 +29,7 @@ use crate::view::marathon::MarathonStatus;
 use crate::view::next_step::{NextStep, next_steps, relevant_deployments};
 use crate::view::project::ExceptionRow;
 use crate::view::query::{List, ListJobs, ProjectRead};
+use crate::view::route::{CLEAR_TEXT_PROBLEM, RouteRow};
 use crate::view::server::ControllerErrorRow;
 use crate::view::volume::JobVolume;
 

@@ -11,7 +11,7 @@ use crate::http::routes::{Route, route};
 use crate::model::access::Verb;
 use crate::model::name::ProjectName;
 use crate::model::time::Timestamp;
-use crate::model::topic::{DELIVER_SUBJECT, SubscriptionSpec, TopicId, TopicRetention};
+use crate::model::topic::{TopicId, TopicRetention};
 use crate::page;
 use crate::state::topics::{Topic, TopicLimit};
 use crate::view::Page;
@@ -179,8 +179,9 @@ pub(super) async fn read_topic(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::time::Millis;
-    use crate::model::topic::{Receipt, Settlement, SubscriptionId, TopicRight, TopicSpec};
+    use crate::model::topic::{
+        Receipt, Settlement, SubscriptionId, SubscriptionSpec, TopicRight, TopicSpec,
+    };
     use crate::state::topics::{PutMode, TopicChange, TopicOp};
     use crate::state::{Command, Stamp, State};
 
@@ -242,5 +243,4 @@ mod tests {
             assert_eq!(has_warning(&changes, viewer, "--as shop/idle"), expected, "{max} {viewer}");
         }
     }
-
 }

@@ -236,9 +236,7 @@ pub(super) fn read_consumer(
         ack_all: ack_policy == "all",
         ack_wait: fields.duration("ack_wait")?.unwrap_or(default.ack_wait),
         backoff: backoff.into_iter().map(from_nanos).collect(),
-        max_deliver: fields
-            .limit("max_deliver")?
-            .filter(|max| *max != u32::MAX),
+        max_deliver: fields.limit("max_deliver")?.filter(|max| *max != u32::MAX),
         max_ack_pending: fields.limit("max_ack_pending")?.unwrap_or(default.max_ack_pending),
         idle_timeout: fields.duration("inactive_threshold")?,
         metadata: read_metadata(&mut fields)?,

@@ -22,7 +22,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use super::decision::ServerReport;
 use crate::authority::{CertificateAuthority, MemberKey};
 use crate::clock::SharedClock;
-use crate::credentials::{CredentialsError, provider};
+use crate::credentials::CredentialsError;
 use crate::identity::MemberIdentity;
 use crate::join::{JoinError, any_server};
 use crate::model::access::{Authority, MemberRole};
@@ -30,6 +30,7 @@ use crate::net::{Connection, Duplex, SharedNet};
 use crate::rpc;
 use crate::shared_secret::{SecretFile, SharedSecret};
 use crate::sniff::{SniffedStream, sniff};
+use crate::tls::provider;
 
 /// The TLS server name of this exchange.
 pub(crate) const SERVER_NAME: &str = "founding.orch.internal";

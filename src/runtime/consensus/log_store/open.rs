@@ -162,8 +162,13 @@ fn open(dir: &Path, new_id: u64, metrics: Metrics) -> Result<OpenedLog, OpenFail
             return Err("the server's identity is missing".to_owned().into());
         }
         None => {
-            let identity =
-                ServerIdentity { format: FORMAT, server_id: new_id, cluster_id: 0, joining: false, stop: None };
+            let identity = ServerIdentity {
+                format: FORMAT,
+                server_id: new_id,
+                cluster_id: 0,
+                joining: false,
+                stop: None,
+            };
             create(dir, &meta, &sled.sync, &identity)?;
             identity
         }
@@ -221,8 +226,13 @@ fn make(dir: &Path, new_id: u64) -> Result<(), LogOpenError> {
     let db = open_db(&unfinished)?;
     let meta = db.open_tree(META).map_err(to_io).map_err(io_error)?;
     let sync = SyncHandle::open(&unfinished).map_err(io_error)?;
-    let identity =
-        ServerIdentity { format: FORMAT, server_id: new_id, cluster_id: 0, joining: false, stop: None };
+    let identity = ServerIdentity {
+        format: FORMAT,
+        server_id: new_id,
+        cluster_id: 0,
+        joining: false,
+        stop: None,
+    };
     create(&unfinished, &meta, &sync, &identity).map_err(io_error)?;
     drop((meta, db));
     std::fs::rename(&unfinished, dir).map_err(io_error)?;

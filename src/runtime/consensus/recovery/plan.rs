@@ -101,7 +101,8 @@ impl RecoveryPlan {
         };
         SnapshotStore::open(storage.directory)?.save(&meta, &state)?;
 
-        let identity = ServerIdentity { cluster_id: state.cluster_id(), stop: None, ..storage.identity };
+        let identity =
+            ServerIdentity { cluster_id: state.cluster_id(), stop: None, ..storage.identity };
         let mut log = RaftLog::new(storage.disk, storage.loaded);
         log.purge(last).await?;
         log.save_committed(Some(last)).await?;

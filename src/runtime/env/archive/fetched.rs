@@ -137,7 +137,7 @@ impl<'d> Destination<'d> {
         for index in 0..archive.len() {
             let mut entry = archive.by_index(index).map_err(damaged)?;
             // Windows' programs write backslashes.
-            let name = entry.name().replace('\\', "/");
+            let name = entry.name().map_err(damaged)?.replace('\\', "/");
             let to = into.join(TopLevel::Keep.relative_path(Path::new(&name))?);
             if name.ends_with('/') {
                 self.count(&to, 0)?;

@@ -41,7 +41,8 @@ fn lacks_defaults(job: &JobSpec) -> bool {
 /// Only `apply` knows what a file is stored as, for example with which service ports.
 fn is_stored_without(state: &State, job: &JobSpec) -> bool {
     let id = job.id();
-    let Some(stored) = state.job(&id).filter(|known| !known.purged).map(|known| known.spec()) else {
+    let Some(stored) = state.job(&id).filter(|known| !known.purged).map(|known| known.spec())
+    else {
         return false;
     };
     if !lacks_defaults(stored) {
@@ -105,7 +106,9 @@ mod tests {
     fn a_stored_job_gets_the_defaults_with_the_next_change_of_its_file() {
         for text in [SITE, DUMP] {
             let mut state = State::newest();
-            assert!(lacks_defaults(&job(text)) && !lacks_defaults(&admitted(&state, text).unwrap()));
+            assert!(
+                lacks_defaults(&job(text)) && !lacks_defaults(&admitted(&state, text).unwrap())
+            );
             let submit = Command::SubmitJob { spec: job(text).into(), if_version: None };
             state.apply(Stamp { index: 1, ..Stamp::default() }, &submit.into()).reply.unwrap();
             assert_eq!(admitted(&state, text).unwrap(), job(text));

@@ -99,7 +99,7 @@ impl Secure {
         trusted: &Authority,
         shown: Option<&Identity>,
     ) -> Result<Self, WireError> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = orch::env::tls::provider();
         let mut roots = RootCertStore::empty();
         roots.add(trusted.certificate.clone()).unwrap();
         let config = rustls::ClientConfig::builder_with_provider(provider)

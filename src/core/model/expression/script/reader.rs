@@ -467,7 +467,7 @@ impl ScriptReader<'_> {
                 Some(rest) if self.enclosure == Enclosure::Substitution && rest.contains(&b')') => {
                     return Err("a ) on the line that ends a here-document");
                 }
-                _ => body.extend(line.into_iter().chain([b'\n'])),
+                _ => body.extend(line.into_iter().chain(*b"\n")),
             }
         }
         Ok(body)

@@ -34,7 +34,7 @@ impl Site {
         running.iter().map(|alloc| alloc.version).collect()
     }
 
-    fn stop_db(&mut self) {
+    fn stop_database(&mut self) {
         self.cluster.apply(Command::StopJob { job: "db".parse().unwrap(), purge: false });
         self.settle();
     }
@@ -44,7 +44,7 @@ impl Site {
 fn a_job_starts_and_restarts_with_its_data_on_a_node_that_is_degraded_or_on_probation() {
     for impair in [Site::degrade, Site::put_on_probation] {
         let mut site = Site::of_format(5).running_db();
-        site.stop_db();
+        site.stop_database();
         impair(&mut site);
         site.cluster.submit(db("n0"));
         assert!(site.versions_on_n0().is_empty());
@@ -58,7 +58,7 @@ fn a_job_starts_and_restarts_with_its_data_on_a_node_that_is_degraded_or_on_prob
 #[test]
 fn a_job_does_not_start_with_its_data_on_a_cordoned_node() {
     let mut site = Site::with_db();
-    site.stop_db();
+    site.stop_database();
     site.degrade();
     site.cluster.apply(Command::SetEligibility { node: on("n0").node, eligible: false });
     site.cluster.submit(db("n0"));

@@ -130,7 +130,9 @@ async fn passthrough_finds_the_name_in_a_fragmented_hello() {
     .await;
     assert_eq!(fixture.client(GET).await.status().await, 301);
     fixture.address.set_port(HTTPS_PORT);
-    let config = rustls::ClientConfig::builder()
+    let config = rustls::ClientConfig::builder_with_provider(orch_env::tls::provider())
+        .with_safe_default_protocol_versions()
+        .unwrap()
         .with_root_certificates(rustls::RootCertStore::empty())
         .with_no_client_auth();
     for name in ["shop.test", "ended.test"] {

@@ -17,8 +17,8 @@ use serde_json::Value;
 
 use crate::auth::client::{Authorities, outside_config};
 use crate::clock::SharedClock;
-use crate::env::disk::read_setting;
 use crate::env::Env;
+use crate::env::disk::read_setting;
 use crate::env::egress::{EgressClient, EgressRequest, EgressRoute, EgressRules};
 use crate::model::time::Millis;
 use crate::outbox::parse_retry_after;
@@ -47,7 +47,6 @@ pub(super) struct AcmeTransport {
 
 impl AcmeTransport {
     /// Trusts the certificates in the file `root`, or else the authorities of the host.
-    #[expect(clippy::disallowed_methods, reason = "a simulated server has no ACME client")]
     pub(super) fn new(env: &Env, root: Option<&Path>) -> Result<Self, BoxError> {
         let mut rules = EgressRules::new(EgressRoute::Direct);
         rules.sends_user_agent = true;
