@@ -27,13 +27,13 @@ fn passwords_follow_their_secret_and_outlive_the_servers() {
     let put = |text: &str| cluster.orch(&["secret", "put", "admins", &file("admins", text)]);
     let job =
         web(1, 1, "expose: { http: { host: web.example, auth: { basic: { secret: admins } } } }");
-    let doubtful = "expose: { http: { host: a, port: 81, redirect_to_https: true, \
+    let doubtful = "expose: { http: { host: a, port: 81, redirect_to_https: false, \
                     headers: { request: { Host: $host } }, auth: { forward: 'http://sso.default.orch' } } }";
-    cluster.orch(&["plan", &file("web.yaml", &web(1, 1, doubtful))]).says(&[
-        "no $variables",
-        "has no TLS",
-        "until job sso",
-    ]);
+    cluster
+        .orch(&["plan", &file("web.yaml", &web(1, 1, doubtful))])
+        .says(&["no $variables", "until job sso"]);
+    let unstated = web(1, 1, &doubtful.replace("redirect_to_https: false, ", ""));
+    cluster.orch(&["run", &file("web.yaml", &unstated)]).code(4).says(&["has no TLS"]);
     cluster.orch(&["plan", &file("web.yaml", &job)]).says(&["secret admins"]);
     put("ann:first").ok();
     cluster.orch(&["run", &file("web.yaml", &job)]).code(4).says(&["line 1 has no hash"]);
@@ -52,6 +52,11 @@ fn passwords_follow_their_secret_and_outlive_the_servers() {
     };
     expect("first", 200);
     expect("second", 401);
+    // No password is asked for in clear text, and a balancer that has ended TLS gets no loop.
+    for (said, status) in [("http", 301), ("https", 401)] {
+        let request = client.get("http://web.example/").header("x-forwarded-proto", said);
+        assert_eq!(runtime.block_on(async { request.send().await }).unwrap().status(), status);
+    }
     put("ann:second").code(4).says(&["the password file of job"]);
     put(&htpasswd("second")).ok();
     expect("second", 200);

@@ -13,6 +13,7 @@ inputs: { tag: { type: string, default: latest }, size: { type: number } }
 steps:
   build:
     run: |
+      if false | cat; then echo the pipe has hidden a failure; exit 1; fi
       mkdir -p dist/deep
       echo \"made ${{ inputs.tag }}\" > dist/deep/site.txt
       echo digest=sha256:abc >> $ORCH_OUTPUT

@@ -5900,6 +5900,11 @@ export interface components {
             /** @description The rows, in the list's order. */
             items: {
                 /**
+                 * @description Whether the route has `auth` and takes credentials without TLS, although its job file does
+                 *     not have `redirect_to_https: false`.
+                 */
+                asks_in_clear_text?: boolean;
+                /**
                  * @description The proxy groups to which the route is assigned. A proxy in a group serves only that group's
                  *     routes. The proxy's flag `--proxy-group` sets the group. A proxy without that flag serves
                  *     all routes.
@@ -7068,6 +7073,35 @@ export interface components {
          */
         PoolRowState: "steady" | "growing" | "shrinking" | "paused";
         /**
+         * @description Changes to the settings for previews of Git branches. A preview is a temporary project that runs
+         *     the jobs of one branch. An omitted setting stays as it is, and `null` restores its default. The
+         *     schema `PreviewSettings` explains each setting in full.
+         */
+        PreviewPatch: {
+            /** @description The pattern for the names of the branches that get a preview. Required to turn previews on. */
+            branches?: string | null;
+            /** @description The domain of the previews' host names [default: localhost]. */
+            domain?: string | null;
+            /** @description How long a preview is kept after the last commit to the preview's branch [default: 3d]. */
+            lifetime?: string | null;
+            /** @description The template project. Without one, a preview starts without variables. */
+            like?: string | null;
+            /**
+             * Format: int32
+             * @description The maximum number of previews that exist at once [default: 10].
+             */
+            limit?: number | null;
+            /**
+             * @description The quota of each preview's project, for example `cpu=4,gpu=none`. Resources that are not
+             *     named stay as they are, and the amount `none` restores a resource's default.
+             */
+            max?: string | null;
+            /** @description Whether scheduled workflows also run on their schedules in previews. */
+            schedules?: boolean | null;
+            /** @description Whether the secrets of the template project are copied to each preview. */
+            secrets?: boolean | null;
+        };
+        /**
          * @description The status of the preview of one Git branch. A preview is a temporary project that runs the jobs
          *     of one branch. You turn previews on in a source, which tells the cluster to deploy job files
          *     from a Git repository. Each branch that matches the source's pattern has a row. orch deploys the
@@ -7113,8 +7147,9 @@ export interface components {
             /** @description How long a preview is kept after the last commit to the preview's branch [default: 3d]. */
             lifetime?: string | null;
             /**
-             * @description The template project, whose settings are copied to the project of each preview [default: the
-             *     project of the source].
+             * @description The template project, whose settings, policies and variables are copied to the project of
+             *     each preview. Without it, a preview gets the settings and policies of the source's project,
+             *     but none of its variables.
              */
             like?: string | null;
             /**
@@ -7841,9 +7876,8 @@ export interface components {
             starts_at: components["schemas"]["Time"] | null;
         };
         /**
-         * @description The settings of a source, in a request or a response. A source is a Git repository whose job
-         *     files orch applies to a project (GitOps). Applying a commit is called a sync. An omitted setting
-         *     gets its default.
+         * @description The settings of a source. A source is a Git repository whose job files orch applies to a project
+         *     (GitOps). Applying a commit is called a sync. An omitted setting has its default.
          */
         PutSource: {
             /**
@@ -8833,6 +8867,11 @@ export interface components {
          */
         RouteRow: {
             /**
+             * @description Whether the route has `auth` and takes credentials without TLS, although its job file does
+             *     not have `redirect_to_https: false`.
+             */
+            asks_in_clear_text?: boolean;
+            /**
              * @description The proxy groups to which the route is assigned. A proxy in a group serves only that group's
              *     routes. The proxy's flag `--proxy-group` sets the group. A proxy without that flag serves
              *     all routes.
@@ -9497,6 +9536,62 @@ export interface components {
          */
         SourceItemState: "synced" | "drifted" | "reverted" | "orphaned";
         /**
+         * @description A request to create a source, or to change some of its settings. A source is a Git repository
+         *     whose job files orch applies to a project (GitOps). An omitted setting stays as it is. `null`
+         *     removes a setting or restores its default, and `false` turns a switch off. The schema `PutSource`
+         *     explains each setting in full.
+         */
+        SourcePatch: {
+            /**
+             * @description The source in which a commit must have been healthy first, as `NAME` or `PROJECT/NAME`.
+             *     Removing this setting also removes `soak`.
+             */
+            after?: string | null;
+            /** @description The CA certificates of the Git server, in PEM. */
+            ca?: string | null;
+            /**
+             * @description The name of the secret with the credentials for the Git repository. A request that moves the
+             *     source to another Git server must repeat or remove this setting.
+             */
+            credentials?: string | null;
+            /** @description How often orch checks the repository for new commits [default: 1m]. */
+            every?: string | null;
+            /**
+             * @description The URL of the repository: HTTPS, HTTP or SSH, without a password. Required for a new
+             *     source.
+             */
+            git?: string | null;
+            /** @description How long a sync waits for the batch jobs and runs that it would stop [default: 1h]. */
+            grace?: string | null;
+            /**
+             * Format: int64
+             * @description If set, the request is refused unless this is still the `revision` in the source's status.
+             */
+            if_revision?: number | null;
+            /** @description Whether the orch servers may connect to their own loopback addresses for this source. */
+            local?: boolean | null;
+            /** @description Whether to sync only on request. */
+            manual?: boolean | null;
+            /** @description The name of a secret that contains the URL to which the result of each sync is posted. */
+            notify?: string | null;
+            /** @description The directory in the repository that has the files to apply [default: the whole repository]. */
+            path?: string | null;
+            previews?: components["schemas"]["PreviewPatch"] | null;
+            /** @description Whether a sync cleans up objects that the repository no longer defines. */
+            prune?: boolean | null;
+            /**
+             * @description The branch, tag or full ref name to follow [default: HEAD, or that of the source in
+             *     `after`].
+             */
+            ref?: string | null;
+            /** @description Whether each directory with a Compose file is a separate application. */
+            separate?: boolean | null;
+            /** @description The text of an SSH allowed signers file, with the keys that may sign commits. */
+            signed_by?: string | null;
+            /** @description How long a commit must have been healthy in the source that `after` names [default: 0s]. */
+            soak?: string | null;
+        };
+        /**
          * @description A reason why orch can't deploy a commit of a Git repository, in a response. An example is an
          *     error in a job file.
          */
@@ -9645,6 +9740,12 @@ export interface components {
              *     only if an older version of orch saved them; otherwise orch suspends the source.
              */
             put_by_warning?: string | null;
+            /**
+             * Format: int64
+             * @description A number that changes with the source's settings. To change the settings only if nobody else
+             *     has changed them since, send this number as `if_revision`.
+             */
+            revision?: number | null;
             /**
              * @description The access roles that the source has, such as `developer`. These roles decide what the
              *     source may deploy.

@@ -138,3 +138,26 @@ async fn probe_loop(
         tokio::time::sleep(pause.as_duration()).await;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::job::{LegacyEnvironment, Probe, PullPolicy, TaskRuntime};
+
+    #[test]
+    fn the_check_of_a_compose_service_kills_only_if_its_file_says_when() {
+        let limits = |is_compose: bool, unhealthy_after| {
+            let image = "a".to_owned();
+            let runtime = TaskRuntime::Docker { image, pull: PullPolicy::Missing, registry: None };
+            let mut task = TaskSpec::new("a".parse().unwrap(), runtime);
+            task.legacy_environment = is_compose.then_some(LegacyEnvironment::Compose);
+            let usual = HealthCheck::new(Probe::Command { command: vec!["check".to_owned()] });
+            task.healthcheck = Some(HealthCheck { retries: 5, unhealthy_after, ..usual });
+            let check = checks(&task, CheckKind::Liveness).remove(0);
+            (check.unhealthy_after, check.retries)
+        };
+        assert_eq!(limits(true, None), (Some(5), HealthCheck::UNLIMITED));
+        assert_eq!(limits(true, Some(2)), (Some(2), 5));
+        assert_eq!(limits(false, None), (None, 5));
+    }
+}
