@@ -110,7 +110,8 @@ pub(crate) fn parse_after(
         let start = rest.len() - rest.trim_start().len() + sign + 1;
         let rest_of_line = &rest[start..];
         let value = rest_of_line.trim_start_matches([' ', '\t', '\u{a0}']);
-        let (has_gap, has_unset) = (Cell::new(false), Cell::new(false));
+        let has_gap = Cell::new(false);
+        let has_unset = Cell::new(false);
         let known = |name: &str| {
             let own = places.get(name).map(|place| &entries[*place].1);
             let value = look_up(name).or_else(|| {

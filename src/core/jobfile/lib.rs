@@ -31,6 +31,7 @@ mod fetch;
 mod format;
 mod health;
 mod job;
+mod job_list;
 mod json;
 mod keys;
 mod lifecycle;
@@ -65,8 +66,6 @@ mod yaml;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
-
 pub use alert::{RuleCheck, RulePart, read_rules};
 pub use classes::{CLASSES, KeyClass};
 pub use format::Format;
@@ -79,12 +78,10 @@ pub use text::decode;
 pub use variables::warnings;
 
 use crate::documents::{documents, items};
-use crate::limits::JOB_FILE_DOCUMENTS_MAX;
 use crate::model::job::JobSpec;
 use crate::model::name::ProjectName;
 use crate::model::problem::Problem;
 use crate::reader::Diagnostics;
-use crate::tree::{Node, Position};
 
 /// Reads the jobs of a file in order; at least one.
 ///
@@ -101,7 +98,7 @@ pub fn read_in(
     project: &ProjectName,
 ) -> Result<Vec<JobSpec>, Vec<Problem>> {
     let mut report = Diagnostics::default();
-    let jobs = jobs(text, format, project, job::read, &mut report);
+    let jobs = job_list::jobs(text, format, project, job::read, &mut report);
     report.explain_spaces(0, text);
     report.finish().map_or(Ok(jobs), Err)
 }
@@ -115,7 +112,7 @@ pub fn read_with_loader(
     project: &ProjectName,
 ) -> Result<Vec<JobSpec>, Vec<Problem>> {
     let mut report = loader.map(Diagnostics::with_loader).unwrap_or_default();
-    let jobs = jobs(text, format, project, read_submitted, &mut report);
+    let jobs = job_list::jobs(text, format, project, job_list::read_submitted, &mut report);
     report.explain_spaces(0, text);
     report.finish().map_or(Ok(jobs), Err)
 }
@@ -124,43 +121,4 @@ pub fn read_with_loader(
 pub fn named_projects(text: &str, format: Format) -> Vec<ProjectName> {
     let documents = documents(text, format, &mut Diagnostics::default());
     items(&documents).filter_map(|node| node.get("project")?.as_str()?.parse().ok()).collect()
-}
-
-/// Reads a job that a user submits.
-fn read_submitted(node: &Node, project: &ProjectName, report: &mut Diagnostics) -> Option<JobSpec> {
-    let job = job::read(node, project, report)?;
-    variables::refuse_in_passwords(&job, node, report);
-    missing::report_job(&job, report);
-    Some(job)
-}
-
-fn jobs(
-    text: &str,
-    format: Format,
-    project: &ProjectName,
-    read_job: fn(&Node, &ProjectName, &mut Diagnostics) -> Option<JobSpec>,
-    report: &mut Diagnostics,
-) -> Vec<JobSpec> {
-    let documents = documents(text, format, report);
-    let nodes: Vec<&Node> = items(&documents).collect();
-    if let Some(node) = nodes.get(JOB_FILE_DOCUMENTS_MAX) {
-        let message = format!("more than {JOB_FILE_DOCUMENTS_MAX} jobs; split the file");
-        report.add(node.at, "", message);
-        return Vec::new();
-    }
-    if nodes.is_empty() && report.is_empty() {
-        let message = "the file has no job; set at least job: NAME and image: IMAGE";
-        report.add(Position::START, "", message);
-    }
-    let mut first_places = BTreeMap::new();
-    let mut jobs = Vec::new();
-    for node in nodes {
-        let Some(job) = read_job(node, project, report) else { continue };
-        if let Some(line) = first_places.insert(job.id(), node.at.line) {
-            let message = format!("{} is already defined in line {line}; rename one", job.id());
-            report.add(node.at, "job", message);
-        }
-        jobs.push(job);
-    }
-    jobs
 }

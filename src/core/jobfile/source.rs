@@ -4,6 +4,7 @@ use glob::{MatchOptions, Pattern};
 use serde_json::Value as Json;
 
 use crate::documents::{documents, items};
+use crate::job_list::read_submitted;
 use crate::keys::{Key, key};
 use crate::limits::{
     GIT_IGNORE_PATTERNS_MAX, GIT_PATH_BYTES_MAX, JOB_FILE_DOCUMENTS_MAX, VARIABLE_VALUE_BYTES_MAX,
@@ -16,7 +17,7 @@ use crate::model::variable::{Layer, VariablePath};
 pub use crate::reader::DiagnosticKind;
 use crate::reader::{Diagnostics, Item};
 use crate::tree::{Node, Position, Value};
-use crate::{FileLoader, Format, compose, policy, read_submitted, yaml};
+use crate::{FileLoader, Format, compose, policy, yaml};
 
 /// The message for a document of no known kind.
 pub const UNKNOWN_DOCUMENT: &str = "has none of the keys job, services, variables, policy and \

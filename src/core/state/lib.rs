@@ -41,6 +41,7 @@ pub mod history;
 mod id_map;
 pub mod images;
 pub mod incidents;
+mod job_stops;
 mod jobs;
 pub mod log_digest;
 pub mod marathon;

@@ -167,7 +167,7 @@ async fn run_agent(
     crate::addresses::warn_of_attributes(&config.attributes);
     let store = Arc::new(AgentStore::open(&config.data_dir)?);
     let data_dir = config.data_dir.clone();
-    crate::backups::remove_leftovers(&config.data_dir);
+    crate::backups::remove_leftovers(&data_dir);
     let mut identity = store.identity(|| clock.random())?;
     identity.renamed = recovery::restore_node_name(&mut config, &identity);
     let known = recovery::load_allocs(&store)?;
@@ -340,8 +340,8 @@ async fn run_agent(
         drain.run(&stop, &events).await;
         drained.cancel();
     };
-    let ((), leaves_tasks) =
-        tokio::join!(draining, event_loop.run(inbox, drained.clone(), leader_link, linger));
+    let running = event_loop.run(inbox, drained.clone(), leader_link, linger);
+    let ((), leaves_tasks) = tokio::join!(draining, running);
     if leaves_tasks && let Some(names) = &runtimes.service_dns {
         dns_stand_in::start(&names.dns, &data_dir).await;
     }
@@ -356,10 +356,7 @@ async fn run_agent(
 }
 
 async fn until_cancelled(down: CancellationToken, work: impl Future<Output = ()>) {
-    tokio::select! {
-        () = work => {}
-        () = down.cancelled() => {}
-    }
+    down.run_until_cancelled(work).await;
 }
 
 struct EventLoop {

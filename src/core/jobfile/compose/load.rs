@@ -211,7 +211,8 @@ impl<'r> ComposeLoader<'r> {
                 let is_literal = !text.starts_with('$')
                     && !text.contains("${")
                     && has_dollar_in_password(field, text);
-                let (has_gap, has_unset) = (Cell::new(false), Cell::new(false));
+                let has_gap = Cell::new(false);
+                let has_unset = Cell::new(false);
                 let look_up = |name: &str| {
                     let value = self.variable(name, scope);
                     match &value {

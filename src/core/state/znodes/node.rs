@@ -88,7 +88,8 @@ impl ZnodeFields {
         let children = next() as u32;
         let acl = next() as AclId;
         let checked = next();
-        let (crc, has_session) = (checked as u32, checked & HAS_SESSION != 0);
+        let crc = checked as u32;
+        let has_session = checked & HAS_SESSION != 0;
         let ephemeral_owner = next().cast_signed();
         let czxid = next().cast_signed();
         let mzxid = decode_delta(czxid, next());

@@ -79,21 +79,17 @@ impl Client {
 
     /// Returns when the engine at `socket` has answered a request that takes no work.
     pub(super) async fn ping(socket: &str) -> Result<(), Error> {
-        open(socket, API_DEFAULT_VERSION)?.ping().await.map(drop)
+        open_unversioned(socket)?.ping().await.map(drop)
     }
 
     /// Connects to the engine at `socket` and negotiates the API version.
     pub(super) async fn connect(socket: &str) -> Result<Self, Error> {
         // Asked only once, since Podman runs several programs for it.
-        let found = open(socket, API_DEFAULT_VERSION)?.version().await?;
+        let found = open_unversioned(socket)?.version().await?;
         let api = found.api_version.as_deref().and_then(common_version);
         let api = api.ok_or(Error::APIVersionParseError {})?;
         let version = format!("/v{}.{}", api.major_version, api.minor_version);
-        let agreed = version.clone();
-        let bollard = open(socket, &api)?.with_request_modifier(move |mut request| {
-            if let Some(uri) = with_version(&agreed, request.uri()) {
-                *request.uri_mut() = uri;
-            }
+        let bollard = open(socket, &api)?.with_request_modifier(|mut request| {
             // bollard encodes credentials in standard Base64. The engine expects the
             // URL-safe alphabet, and silently ignores anything else.
             let fixed = request.headers().get(AUTH).and_then(|value| {
@@ -331,14 +327,20 @@ fn read<T: DeserializeOwned>(value: Value) -> Result<T, RuntimeError> {
     serde_json::from_value(value).map_err(|error| unreadable(&error))
 }
 
-/// The URI of a request with another API version.
-fn with_version(version: &str, uri: &Uri) -> Option<Uri> {
-    let path = uri.path_and_query()?;
-    if path.path().starts_with("/v1.") {
-        return None;
-    }
+/// A client for the requests before a version is agreed on: an engine refuses one that it lacks.
+fn open_unversioned(socket: &str) -> Result<bollard::Docker, Error> {
+    Ok(open(socket, API_DEFAULT_VERSION)?.with_request_modifier(|mut request| {
+        if let Some(uri) = without_version(request.uri()) {
+            *request.uri_mut() = uri;
+        }
+        request
+    }))
+}
+
+fn without_version(uri: &Uri) -> Option<Uri> {
+    let rest = uri.path_and_query()?.as_str().strip_prefix("/v1.")?;
     let mut parts = uri.clone().into_parts();
-    parts.path_and_query = PathAndQuery::try_from(format!("{version}{path}")).ok();
+    parts.path_and_query = PathAndQuery::try_from(&rest[rest.find('/')?..]).ok();
     Uri::from_parts(parts).ok()
 }
 
@@ -365,11 +367,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_name_their_version_once() {
-        let uri: Uri = "http://x/containers/json?all=true".parse().unwrap();
-        let versioned = with_version("/v1.43", &uri).unwrap();
-        assert_eq!(versioned, "http://x/v1.43/containers/json?all=true");
-        assert_eq!(with_version("/v1.43", &versioned), None);
+    fn the_first_request_names_no_version() {
+        let uri = without_version(&"http://x/v1.57/version".parse().unwrap()).unwrap();
+        assert_eq!(uri, "http://x/version");
     }
 
     #[test]

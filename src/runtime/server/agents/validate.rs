@@ -365,6 +365,7 @@ pub(crate) fn comes_from_agents(frame: &v1::SessionFrame) -> bool {
                 | Frame::Facts(_)
                 | Frame::PassStatus(_)
                 | Frame::BackupProgress(_)
+                | Frame::LongPause(_)
                 | Frame::Exit(_)
                 | Frame::Error(_)
         )
