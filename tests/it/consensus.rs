@@ -61,6 +61,7 @@ async fn open_at(
         rpc_addr: addr.clone(),
         api_addr: format!("api-of-{name}:7400"),
         join: join.to_vec(),
+        joins_former_peers: false,
         tuning,
     };
     let (consensus, services) = Consensus::open(config, Env::machine(), Metrics::new().unwrap())

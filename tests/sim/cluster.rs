@@ -177,6 +177,7 @@ fn part(number: usize, data_dir: PathBuf, join: Vec<String>, server: server::Con
             rpc_addr: rpc_addr.to_string(),
             api_addr: api_addr.to_string(),
             join,
+            joins_former_peers: false,
             expect: None,
         },
         server,

@@ -69,7 +69,15 @@ fn spec(name: &str, kind: JobKind, command: &str) -> Arc<JobSpec> {
         command: vec![command.to_owned()],
         ..TaskSpec::new(name.parse().unwrap(), TaskRuntime::Process)
     };
-    Arc::new(JobSpec::new(name.parse().unwrap(), kind, vec![task]))
+    as_pinned(JobSpec::new(name.parse().unwrap(), kind, vec![task]))
+}
+
+/// The job with the default that it had when the bytes in `tests/golden` were written.
+fn as_pinned(mut spec: JobSpec) -> Arc<JobSpec> {
+    if spec.reschedule == spec.kind.reschedule_default() {
+        spec.reschedule = Default::default();
+    }
+    Arc::new(spec)
 }
 
 fn service(name: &str, replicas: u32) -> Arc<JobSpec> {
@@ -439,7 +447,7 @@ fn web_of(name: &str, replicas: u32) -> Arc<JobSpec> {
     let runtime =
         TaskRuntime::Docker { image: "a:1".into(), pull: Default::default(), registry: None };
     let task = TaskSpec::new(name.parse().unwrap(), runtime);
-    Arc::new(JobSpec::new(name.parse().unwrap(), JobKind::Service { replicas }, vec![task]))
+    as_pinned(JobSpec::new(name.parse().unwrap(), JobKind::Service { replicas }, vec![task]))
 }
 
 fn adoption(job: &str, index: u32, node: &str, container: &str) -> Adoption {

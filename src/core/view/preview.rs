@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::source_patch::exact_duration;
+use super::source_patch::{exact_duration, exact_quota};
 use super::time::Time;
 use crate::model::name::ProjectName;
 use crate::model::preview::PreviewSpec;
@@ -79,7 +79,7 @@ impl PreviewSettings {
         Self {
             branches: spec.branches.clone(),
             like: spec.named_template(own).map(ToString::to_string),
-            max: (!spec.max.is_empty()).then(|| spec.max.to_string()),
+            max: (!spec.max.is_empty()).then(|| exact_quota(&spec.max)),
             lifetime: Some(exact_duration(spec.lifetime)),
             limit: Some(spec.limit),
             domain: Some(spec.domain.clone()),

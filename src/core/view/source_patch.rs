@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 
 use super::preview::PreviewSettings;
 use super::source::PutSource;
-use crate::model::quota::parse_pairs;
+use crate::model::quota::{Quota, parse_pairs};
 use crate::model::time::Millis;
 use crate::model::url::names_loopback;
 
@@ -120,15 +120,27 @@ pub fn exact_duration(time: Millis) -> String {
     if short.parse::<Millis>().ok() == Some(time) { short } else { format!("{}ms", time.0) }
 }
 
+/// The same for a quota, whose sizes are shown rounded.
+pub fn exact_quota(quota: &Quota) -> String {
+    let each = quota.amounts().map(|(measure, amount)| {
+        let short = measure.format_amount(amount);
+        let exact = if measure.read(&short) == Ok(amount) { short } else { amount.to_string() };
+        format!("{measure}={exact}")
+    });
+    Vec::from_iter(each).join(",")
+}
+
 impl SourcePatch {
     /// The settings after this change; they are not validated.
     pub fn apply(self, old: PutSource) -> PutSource {
+        // A source has the ref of the one that it comes after.
+        let old_ref = if matches!(self.after, Some(Some(_))) { None } else { old.r#ref };
         let after = self.after.unwrap_or(old.after);
         // What only the earlier URL has implied goes with it.
         let local = old.local && !names_loopback(&old.git);
         PutSource {
             git: self.git.unwrap_or(old.git),
-            r#ref: self.r#ref.unwrap_or(old.r#ref),
+            r#ref: self.r#ref.unwrap_or(old_ref),
             path: self.path.unwrap_or(old.path),
             every: self.every.unwrap_or(old.every),
             prune: self.prune.unwrap_or(old.prune),
@@ -136,7 +148,7 @@ impl SourcePatch {
             credentials: self.credentials.unwrap_or(old.credentials),
             ca: self.ca.unwrap_or(old.ca),
             signed_by: self.signed_by.unwrap_or(old.signed_by),
-            soak: self.soak.unwrap_or(old.soak.filter(|_| after.is_some())),
+            soak: self.soak.unwrap_or(if after.is_some() { old.soak } else { None }),
             after,
             notify: self.notify.unwrap_or(old.notify),
             local: self.local.unwrap_or(local),

@@ -145,7 +145,7 @@ impl AgentSession {
                     copy.remove().await;
                     return written.map_err(failed);
                 }
-                Err(why) => self.send(Frame::LongPause(why)).await?,
+                Err(why) => self.send(Frame::LongPause(why.to_string())).await?,
             }
         }
         let mut locks = vec![locks::exclusive(LockKey::Volume(name.clone())).await];

@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use tonic::Streaming;
 
-use super::backups::VolumeCopy;
+use super::backups::{NoCopy, VolumeCopy};
 use super::docker::VolumeOperation;
 use super::engine_access::{EngineAccess, VolumeAccess};
 use super::event::Event;
@@ -259,7 +259,7 @@ impl AgentSession {
                 if short_pause && operation.is_in_use().await? {
                     match session.save_through_copy(&operation, &output).await? {
                         Ok(()) => return Ok(()),
-                        Err(why) => session.send(Frame::LongPause(why)).await?,
+                        Err(why) => session.send(Frame::LongPause(why.to_string())).await?,
                     }
                 }
                 Ok(operation.save(live, is_unchecked, output).await?)
@@ -280,7 +280,7 @@ impl AgentSession {
         &self,
         operation: &VolumeOperation,
         output: &mpsc::Sender<Bytes>,
-    ) -> Result<Result<(), String>, SessionFailure> {
+    ) -> Result<Result<(), NoCopy>, SessionFailure> {
         let copy = match VolumeCopy::make(self, &operation.name, false, output).await? {
             Ok(copy) => copy,
             Err(why) => return Ok(Err(why)),

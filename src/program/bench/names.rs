@@ -92,6 +92,7 @@ impl NamesBench {
             rpc_addr: addr.clone(),
             api_addr: String::new(),
             join: Vec::new(),
+            joins_former_peers: false,
             tuning: Tuning::default(),
         };
         let env = Env::machine();

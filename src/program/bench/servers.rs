@@ -63,6 +63,7 @@ impl LocalServers {
             rpc_addr: addr.clone(),
             api_addr: String::new(),
             join,
+            joins_former_peers: false,
             tuning: Tuning::default(),
         };
         let env = Env::machine();

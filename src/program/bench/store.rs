@@ -224,6 +224,7 @@ impl RaftCluster {
                 rpc_addr: addr.clone(),
                 api_addr: String::new(),
                 join: join.clone(),
+                joins_former_peers: false,
                 tuning: Tuning::default(),
             };
             let metrics = Metrics::new().map_err(|error| setup(&error))?;

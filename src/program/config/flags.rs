@@ -522,6 +522,8 @@ pub struct ConsensusSettings {
     pub api_addr: String,
     /// gRPC addresses of a cluster to join. Without any, an empty directory creates a new cluster.
     pub join: Vec<String>,
+    /// Whether `join` is not a setting, but the server's record of its former peers.
+    pub joins_former_peers: bool,
     /// The number of servers of a declared cluster.
     pub expect: Option<usize>,
 }
@@ -593,6 +595,7 @@ impl ServerFlags {
             rpc_addr: rpc,
             api_addr: api,
             join: non_empty(&self.join),
+            joins_former_peers: false,
             expect: super::expect_flag::checked(self.expect, security.as_ref())?,
         };
         let server = server::Config {
@@ -749,6 +752,7 @@ impl DevFlags {
             rpc_addr: rpc.clone(),
             api_addr: api,
             join: Vec::new(),
+            joins_former_peers: false,
             expect: None,
         };
         let mut proxy = self.node.proxy.part(&node, &data_dir, vec![rpc.clone()], None)?;

@@ -3,6 +3,7 @@
 //! `main` passes [`Parts`] to the CLI, which so does not build on what it starts. Otherwise a
 //! change in `api` or `agent` would recompile all commands.
 
+use std::error::Error;
 use std::process::Command;
 
 use futures::future::{BoxFuture, LocalBoxFuture};
@@ -41,7 +42,7 @@ impl config::ProcessRunner for Parts {
     }
 
     fn check(&self, process: &ProcessConfig) -> Result<(), String> {
-        process.server.iter().try_for_each(check_files)?;
+        process.server.iter().try_for_each(check_files).map_err(|error| error.to_string())?;
         process.agent.iter().try_for_each(agent::validate_config).map_err(|error| error.to_string())
     }
 
@@ -59,16 +60,16 @@ impl config::ProcessRunner for Parts {
 }
 
 /// Reads the files that a server reads when it starts, with the same functions.
-fn check_files(part: &ServerPart) -> Result<(), String> {
+fn check_files(part: &ServerPart) -> Result<(), Box<dyn Error>> {
     if let Some(files) = part.security.as_ref().and_then(|config| config.web.as_ref()) {
         auth::web::pair(files).map_err(|error| format!("--tls-cert and --tls-key: {error}"))?;
     }
     if let Some((_, files)) = part.zookeeper.as_ref().and_then(|config| config.tls.as_ref()) {
-        zookeeper::tls::check(files).map_err(|error| error.to_string())?;
+        zookeeper::tls::check(files)?;
     }
     // Without these settings, only the server's own user has to be able to read the keyring.
     if part.keys != KeyFiles::default() {
-        KeyStore::check(&part.keys, &part.consensus.data_dir).map_err(|error| error.to_string())?;
+        KeyStore::check(&part.keys, &part.consensus.data_dir)?;
     }
     Ok(())
 }

@@ -64,6 +64,7 @@ impl PeersFile {
             security.servers.clone_from(&peers);
         }
         part.consensus.join = peers;
+        part.consensus.joins_former_peers = true;
         Ok(())
     }
 

@@ -777,6 +777,7 @@ async fn listen(
 }
 
 fn consensus_config(settings: ConsensusSettings, tuning: Tuning) -> consensus::Config {
-    let ConsensusSettings { data_dir, name, rpc_addr, api_addr, join, .. } = settings;
-    consensus::Config { data_dir, name, rpc_addr, api_addr, join, tuning }
+    let ConsensusSettings { data_dir, name, rpc_addr, api_addr, join, joins_former_peers, .. } =
+        settings;
+    consensus::Config { data_dir, name, rpc_addr, api_addr, join, joins_former_peers, tuning }
 }

@@ -21,7 +21,8 @@ impl Signer {
     /// The operating system has no random numbers.
     #[expect(clippy::disallowed_methods, reason = "a simulated server has no ACME client")]
     pub fn new_order_key(&self) -> Result<RawBytes, BoxError> {
-        let pem = Zeroizing::new(KeyPair::generate()?.serialize_pem());
+        let pem =
+            Zeroizing::new(KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?.serialize_pem());
         Ok(RawBytes(self.seal(PURPOSE, pem.as_bytes())?))
     }
 

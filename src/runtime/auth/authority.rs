@@ -82,7 +82,7 @@ fn new_key() -> Result<KeyPair, AuthorityError> {
     Ok(if crate::clock::is_seeded() {
         KeyPair::try_from([HEAD, &random::<32>()?].concat())?
     } else {
-        KeyPair::generate()?
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?
     })
 }
 

@@ -23,6 +23,9 @@ pub struct Config {
     pub api_addr: String,
     /// gRPC addresses of a cluster to join. Without any, an empty directory creates a new cluster.
     pub join: Vec<String>,
+    /// Whether `join` has former peers from a file. That file, and not the log, then records that
+    /// the server must create no cluster, so that deleting it is enough to allow that.
+    pub joins_former_peers: bool,
     /// Timings and limits.
     pub tuning: Tuning,
 }

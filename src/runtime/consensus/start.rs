@@ -388,7 +388,9 @@ impl Core {
     }
 
     async fn join(&self) -> Result<(), StartError> {
-        self.change_identity(|identity| identity.joining = true).await;
+        if !self.config.joins_former_peers {
+            self.change_identity(|identity| identity.joining = true).await;
+        }
         let mut backoff = Backoff::new(JOIN_RETRY_DELAY_MIN, JOIN_RETRY_DELAY_MAX);
         let replace = self.declaration.get().is_some();
         let mut addresses = VecDeque::<String>::new();

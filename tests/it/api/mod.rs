@@ -272,6 +272,7 @@ async fn one_server(directory: &Path, tuning: Tuning) -> Consensus {
         rpc_addr: listener.local_addr().unwrap().to_string(),
         api_addr: "127.0.0.1:7400".into(),
         join: Vec::new(),
+        joins_former_peers: false,
         tuning,
     };
     let env = Env::machine();

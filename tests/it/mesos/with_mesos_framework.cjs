@@ -1,11 +1,21 @@
 // A framework on mesos-framework, with the library's own handlers of offers and updates.
 // `clients.rs` describes its arguments and files.
 const fs = require("node:fs");
+const { IncomingMessage } = require("node:http");
 const { Mesos, Scheduler } = require("mesos-framework");
 
 const { CommandInfo } = Mesos.getMesos();
 const masters = process.argv[2].split(",");
 const record = (event) => fs.appendFileSync("events", `${JSON.stringify(event)}\n`);
+
+// The library needs each record in an event of its own. Node.js 26 joins the chunks that arrive
+// together, from any master, so they are split again.
+const { emit } = IncomingMessage.prototype;
+IncomingMessage.prototype.emit = function (name, data, ...more) {
+  if (name !== "data") return emit.call(this, name, data, ...more);
+  const records = String(data).split(/(?<=\})(?=\d+\n)/);
+  return records.map((one) => emit.call(this, name, one)).some(Boolean);
+};
 
 fs.mkdirSync("logs", { recursive: true });
 const scheduler = new Scheduler({ frameworkName: "mesos-framework", restartStates: ["TASK_LOST"] });

@@ -69,8 +69,8 @@ fn certificates_of_operators_are_checked_and_shared() {
     cluster.orch(&["snapshot", "save", &snapshot]).ok();
     let pair = rcgen::KeyPair::from_pem(&fs::read_to_string(&key).unwrap()).unwrap();
     let der = pair.serialize_der();
-    // It follows the version of the inner structure: an octet string of 32 bytes.
-    let at = der.windows(5).position(|part| part == [2, 1, 1, 4, 32]).unwrap() + 5;
+    // It follows the version of the inner structure: an octet string of 48 bytes.
+    let at = der.windows(5).position(|part| part == [2, 1, 1, 4, 48]).unwrap() + 5;
     let secret = &der[at..at + 32];
     assert!(!fs::read(&snapshot).unwrap().windows(32).any(|part| part == secret));
     cluster.orch(&["certificate", "rm", "web.example"]).ok();
@@ -193,6 +193,8 @@ fn an_authority_signs_once_for_all_proxies() {
     let own = LoopbackAddress::next();
     let directory = format!("https://{}/dir", own.port(14_000));
     let root = cluster.path().join("pebble.pem").display().to_string();
+    // Each order reads the file again, which the authority replaces when it starts.
+    fs::write(&root, self_signed("other.example")).unwrap();
     let acme = [
         "--acme",
         "--acme-email",

@@ -43,7 +43,7 @@ fn no_project_gets_past_the_rules_of_another_or_takes_its_requests() {
         cluster.submit(&format!(
             "job: guarded\nproject: {project}\nreplicas: 0\ncommand: [sleep, '9']\n\
              ports: {{ http: auto }}\nexpose: {{ http: {{ host: auth.{project}.example, \
-             auth: {{ forward: '{url}' }} }} }}"
+             redirect_to_https: false, auth: {{ forward: '{url}' }} }} }}"
         ));
         cluster.submit(&format!(
             "job: copy\nproject: {project}\ncommand: ['true']\nretries: 0\nfetch: ['{url}']\n\
@@ -68,7 +68,8 @@ fn no_project_gets_past_the_rules_of_another_or_takes_its_requests() {
     let host = url.rsplit_once(':').unwrap().0;
     cluster.submit(&format!(
         "job: early\nproject: blog\nreplicas: 0\ncommand: [sleep, '9']\nports: {{ http: auto }}\n\
-         expose: {{ http: {{ host: early.blog.example, auth: {{ forward: '{host}:19104/' }} }} }}"
+         expose: {{ http: {{ host: early.blog.example, redirect_to_https: false, \
+         auth: {{ forward: '{host}:19104/' }} }} }}"
     ));
     wait_until(refusal, LONG, || {
         let (_, text) = runtime.block_on(get(&client, "http://early.blog.example/"))?;

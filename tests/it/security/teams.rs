@@ -142,12 +142,7 @@ fn roles_in_several_projects_show_those_and_no_others() {
     admin.get("/v1/jobs/new?project=shop").ok();
 
     cluster.orch(&["token", "ls"]).ok().says(&[roles]);
-    let commands =
-        ["project set blog --member both=none", "role unbind developer token:both --project shop"];
-    cluster.orch(&["token", "revoke", "both"]).ok().says(&commands);
-    for command in commands {
-        cluster.orch(&command.split(' ').collect::<Vec<_>>()).ok();
-    }
+    cluster.orch(&["token", "revoke", "both"]).ok();
     cluster.orch(&["token", "create", "both"]).says(&["token without permissions"]);
 }
 

@@ -95,6 +95,7 @@ async fn member(number: usize, join: Vec<String>, config: Config) -> Member {
         rpc_addr: addr.clone(),
         api_addr: addr.clone(),
         join,
+        joins_former_peers: false,
         // The first leads on, though the machine may be busy; tests ask for another.
         tuning: Tuning {
             election_min: Duration::from_secs(10),

@@ -94,7 +94,7 @@ async fn an_old_agent_is_refused_and_its_node_keeps_its_work_until_a_later_one_a
     drop(agent);
 
     let text = "n1 runs 0.4.0; these servers need 0.5.0 or newer; install the package on n1; its \
-                tasks keep running";
+                tasks keep running, except those with disconnect.stop_after";
     // The first attempts may precede the end of the stream.
     let state = within(async {
         loop {

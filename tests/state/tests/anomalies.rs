@@ -12,7 +12,7 @@ use crate::{Command, State, snapshot};
 fn with_jobs(mut state: State, count: usize) -> State {
     let submit = |number| {
         let text = format!("{{ job: j{number}, image: a, replicas: 1 }}");
-        let spec = jobfile::read(&text, Format::Yaml).unwrap().remove(0).into();
+        let spec = super::as_pinned(jobfile::read(&text, Format::Yaml).unwrap().remove(0));
         Command::SubmitJob { spec, if_version: None }
     };
     run(&mut state, (0..count).map(submit));

@@ -9,7 +9,7 @@ use crate::{Command, snapshot};
 
 pub(super) fn submit(name: &str) -> Command {
     let text = format!("{{ job: {name}, image: a, autoscale: {{ max: 3, cpu: 70% }} }}");
-    let spec = jobfile::read(&text, Format::Yaml).unwrap().remove(0).into();
+    let spec = super::as_pinned(jobfile::read(&text, Format::Yaml).unwrap().remove(0));
     Command::SubmitJob { spec, if_version: None }
 }
 

@@ -16,7 +16,7 @@ fn submit(version: u32) -> Command {
         "{{ job: j0, image: 'a:{version}', replicas: 1, update: {{ canary: 1, steps: [{{ check: 5m }}, \
          {{ traffic: 5% }}, {{ pause: 1m }}, {{ pause: manual }}], checks: {{ errors: 1%, job: j1 }} }} }}"
     );
-    let spec = jobfile::read(&text, Format::Yaml).unwrap().remove(0).into();
+    let spec = super::as_pinned(jobfile::read(&text, Format::Yaml).unwrap().remove(0));
     Command::SubmitJob { spec, if_version: None }
 }
 

@@ -22,7 +22,9 @@ fn node(number: u8) -> NodeName {
 fn member() -> JobSpec {
     let text =
         "{ job: db, image: a, replicas: 1, networks: { n: { scope: cluster, allow: [b/c] } } }";
-    jobfile::read(text, Format::Yaml).unwrap().remove(0)
+    std::sync::Arc::unwrap_or_clone(super::as_pinned(
+        jobfile::read(text, Format::Yaml).unwrap().remove(0),
+    ))
 }
 
 /// Sets a range of four blocks, gives a node a block and a key, and releases.

@@ -9,7 +9,7 @@ use crate::{Command, Placement, Placements, State, snapshot};
 
 fn submit(keys: &str) -> Command {
     let spec = jobfile::read(&format!("{{ image: a, {keys} }}"), Format::Yaml).unwrap().remove(0);
-    Command::SubmitJob { spec: spec.into(), if_version: None }
+    Command::SubmitJob { spec: super::as_pinned(spec), if_version: None }
 }
 
 pub(super) fn arb_change() -> impl Strategy<Value = Command> {

@@ -35,7 +35,7 @@ fn guaranteed(cpu: u64) -> SettingsPatch {
 /// Submits the keys of a job file.
 fn submit(keys: &str) -> Command {
     let mut jobs = jobfile::read(&format!("{{ {keys} }}"), Format::Yaml).unwrap();
-    Command::SubmitJob { spec: jobs.remove(0).into(), if_version: None }
+    Command::SubmitJob { spec: as_pinned(jobs.remove(0)), if_version: None }
 }
 
 /// Four replicas of a core each.

@@ -454,9 +454,12 @@ pub(super) fn replica_refusal(
     request: &PlacementRequest<'_>,
     node: &Node,
 ) -> Option<NodeRefusal> {
-    let status = status_refusal(node)
-        .filter(|_| !state.takes_for_data(node, request.id, request.spec, request.index));
-    status.or_else(|| match_refusal(state, request, &request.image_needs(state), node))
+    if let Some(refusal) = status_refusal(node)
+        && !state.takes_for_data(node, request.id, request.spec, request.index)
+    {
+        return Some(refusal);
+    }
+    match_refusal(state, request, &request.image_needs(state), node)
 }
 
 fn match_refusal(

@@ -49,6 +49,16 @@ fn db(path: &str, keys: &str, more: &str) -> JobSpec {
     spec
 }
 
+/// Adds two nodes that allow all host paths.
+fn with_volume_roots(mut cluster: Cluster) -> Cluster {
+    for name in ["n0", "n1"] {
+        let mut spec = Node::example(name).spec;
+        spec.volume_roots = ["/".into()].into();
+        cluster.apply(Command::RegisterNode { spec });
+    }
+    cluster
+}
+
 /// Whether an update and a restart of `db` each run the new replica beside the old one.
 fn overlaps(cluster: &mut Cluster, spec: JobSpec) -> [bool; 2] {
     let update = submission(with_content(spec, &format!("at-{}", cluster.now.0)));
@@ -78,7 +88,7 @@ fn a_service_with_data_in_a_host_path_is_stop_first() {
         ("/var/run/docker.sock", "", "", false),
         ("/tmp/x", "", "", false),
     ] {
-        let mut cluster = Cluster::new(2);
+        let mut cluster = with_volume_roots(Cluster::new(0));
         let spec = db(path, keys, more);
         cluster.submit(spec.clone());
         pass(&mut cluster, 60);
@@ -88,7 +98,7 @@ fn a_service_with_data_in_a_host_path_is_stop_first() {
 
 #[test]
 fn a_stored_service_with_a_host_path_becomes_stop_first_and_keeps_its_replica() {
-    let mut cluster = Cluster::of_format(5, 2);
+    let mut cluster = with_volume_roots(Cluster::of_format(5, 0));
     let spec = db("/srv/db", "", "");
     cluster.submit(spec.clone());
     pass(&mut cluster, 60);

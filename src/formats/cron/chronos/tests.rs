@@ -185,8 +185,11 @@ fn each_field_is_translated_without_effect_or_refused_at_both_entrances() {
             (Warned(field), [one]) => {
                 one.field == *field && one.cause == Some(FindingCause::AcceptedByApi)
             }
-            (Refused(field), [one]) => {
-                one.field == *field && one.cause != Some(FindingCause::AcceptedByApi)
+            // A misspelt key within the field has a finding too.
+            (Refused(field), [one, within @ ..]) => {
+                one.field == *field
+                    && one.cause != Some(FindingCause::AcceptedByApi)
+                    && within.iter().all(|other| other.field.starts_with(&format!("{field}.")))
             }
             _ => false,
         };

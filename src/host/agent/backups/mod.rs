@@ -12,7 +12,7 @@ use bytes::Bytes;
 use tokio::sync::{mpsc, watch};
 use tonic::Streaming;
 
-pub(crate) use self::{local_copy::remove_leftovers, save::VolumeCopy};
+pub(crate) use self::{local_copy::remove_leftovers, save::NoCopy, save::VolumeCopy};
 use super::docker::VolumeOperation;
 use super::engine_access::EngineAccess;
 use super::sessions::{AgentSession, SessionFailure, disconnected};

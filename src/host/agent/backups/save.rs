@@ -89,6 +89,23 @@ pub(super) async fn run(
     saved
 }
 
+/// Why `orch volume save` has to read the volume itself.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NoCopy {
+    #[error("a volume with a driver or options can't be copied first")]
+    Driver,
+    #[error(
+        "its agent can't reach the volume's directory to copy it first; run the agent as root on \
+         the host of its engine"
+    )]
+    Unreachable,
+    #[error("the engine can't mount its copy: {0}")]
+    Mount(RuntimeError),
+    /// For example for lack of space.
+    #[error("{0}")]
+    Failed(String),
+}
+
 /// A volume as it was at one moment, for `orch volume save`. Has to be removed.
 pub(crate) struct VolumeCopy {
     top: PathBuf,
@@ -96,7 +113,6 @@ pub(crate) struct VolumeCopy {
 }
 
 impl VolumeCopy {
-    /// The inner error says why there can be no copy, so that the volume itself has to be read.
     /// Ends early when the receiver of `output` is dropped, and must not be dropped itself.
     ///
     /// The pause has no limit, since the alternative is a longer one.
@@ -105,22 +121,18 @@ impl VolumeCopy {
         name: &str,
         is_process: bool,
         output: &mpsc::Sender<Bytes>,
-    ) -> Result<Result<Self, String>, SessionFailure> {
+    ) -> Result<Result<Self, NoCopy>, SessionFailure> {
         let access = session.volume_access().await?;
         let (runtime, store) = runtime_of(&access, is_process)?;
         let found = exchanged_volume(runtime, &access.owner, name).await?;
         let found =
             found.ok_or_else(|| SessionFailure::not_found(format!("volume {name} not found")))?;
         if found.has_driver {
-            return Ok(Err("a volume with a driver or options can't be copied first".to_owned()));
+            return Ok(Err(NoCopy::Driver));
         }
         let mut directories = match store.directory(Some(name)).await {
             Ok(directory) => vec![directory.path],
-            Err(RuntimeError::Refused(_)) => {
-                let why = "its agent can't reach the volume's directory to copy it first; run the \
-                           agent as root on the host of its engine";
-                return Ok(Err(why.to_owned()));
-            }
+            Err(RuntimeError::Refused(_)) => return Ok(Err(NoCopy::Unreachable)),
             Err(error) => return Err(error.into()),
         };
         let group = VolumeGroup {
@@ -140,7 +152,7 @@ impl VolumeCopy {
         let failed = match (group.directories().await, copied) {
             (Ok(_), Ok(_)) => return Ok(Ok(Self { top, path: directories.remove(0) })),
             (Ok(_), Err(SessionFailure(AgentErrorCode::Failed, why))) if !output.is_closed() => {
-                Ok(Err(why))
+                Ok(Err(NoCopy::Failed(why)))
             }
             (Err(failure), _) | (_, Err(failure)) => Err(failure),
         };

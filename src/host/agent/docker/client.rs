@@ -351,14 +351,12 @@ fn sanitize_row(row: &mut Value) {
     let keys = ["Id", "Names", "Image", "Labels", "State", "Ports", "SizeRw"];
     row.retain(|key, _| keys.contains(&key.as_str()));
     let Some(Value::String(state)) = row.get_mut("State") else { return };
-    if state.parse::<ContainerSummaryStateEnum>().is_err() {
-        *state = match state.as_str() {
-            // Podman's states.
-            "stopped" | "configured" | "initialized" => "exited",
-            // An unknown state: the container has not exited.
-            _ => "running",
-        }
-        .to_owned();
+    if ["stopped", "configured", "initialized"].contains(&state.as_str()) {
+        // Podman's states.
+        "exited".clone_into(state);
+    } else if state.parse::<ContainerSummaryStateEnum>().is_err() {
+        // An unknown state: the container has not exited.
+        "running".clone_into(state);
     }
 }
 

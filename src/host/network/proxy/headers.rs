@@ -123,6 +123,12 @@ fn describes_client(name: &str) -> bool {
         || name.get(..FORWARDED_PREFIX.len()).is_some_and(|start| is_alias(start, FORWARDED_PREFIX))
 }
 
+/// Whether the first proxy on a request's way says that it has come with TLS; none if none says.
+pub(super) fn claims_tls(headers: &HeaderMap) -> Option<bool> {
+    let first = headers.get(FORWARDED_PROTO)?.as_bytes().split(|byte| *byte == b',').next()?;
+    Some(first.trim_ascii().eq_ignore_ascii_case(b"https"))
+}
+
 /// Whether the client uses TLS; the header counts only from a trusted proxy.
 pub(super) fn is_secure(headers: &HeaderMap, origin: &ClientOrigin) -> bool {
     let forwarded = origin.trusted.then(|| headers.get(FORWARDED_PROTO)).flatten();

@@ -113,6 +113,7 @@ async fn respond(
         host: host.to_str().unwrap_or_default(),
         from,
         secure: headers::is_secure(&request.headers, &client.origin),
+        claims_tls: headers::claims_tls(&request.headers),
         is_grpc: headers::is_grpc(&request),
         version: request.version,
         replica: None,
@@ -206,17 +207,15 @@ pub(super) fn redirect(
     forwarding: &Forwarding<'_>,
     request: &request::Parts,
 ) -> Option<Response<ResponseBody>> {
-    let Forwarding { client, backend, host, from, secure, .. } = *forwarding;
+    let Forwarding { client, backend, host, from, secure, claims_tls, .. } = *forwarding;
     let exposed = &backend.exposed;
     if exposed.mode == Mode::Tls && secure {
         return Some(ForwardError::Misdirected.respond(&client.shared, Some(backend), from));
     }
     // A redirect of what a balancer in front has decrypted would never end. So its header counts
     // here also without `--trusted-proxy`: a client that lies exposes only its own request.
-    let said = request.headers.get("x-forwarded-proto");
-    let was_tls = said.and_then(|value| value.as_bytes().first_chunk::<5>());
-    let was_tls = was_tls.is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"https"));
-    let is_known = said.is_some() || client.shared.config.https_port != 0;
+    let was_tls = claims_tls == Some(true);
+    let is_known = claims_tls.is_some() || client.shared.config.https_port != 0;
     let asks_for_tls = exposed.redirect_to_https
         || (exposed.auth_transport == Some(AuthTransport::Https) && is_known);
     let needs_tls = !secure && ((asks_for_tls && !was_tls) || exposed.mode == Mode::Tls);

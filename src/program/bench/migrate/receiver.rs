@@ -77,6 +77,7 @@ impl ImportServer {
             rpc_addr: "127.0.0.1:0".to_owned(),
             api_addr: String::new(),
             join: Vec::new(),
+            joins_former_peers: false,
             tuning: Tuning::default(),
         };
         let metrics = Metrics::new().map_err(setup)?;

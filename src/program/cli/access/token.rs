@@ -13,7 +13,7 @@ use crate::model::time::Millis;
 use crate::output::format::{age, or_dash, until};
 use crate::output::{Cell, note};
 use crate::view::access::{
-    JoinTokenCreated, JoinTokenRequest, TokenBinding, TokenCreated, TokenRequest, TokenRow,
+    JoinTokenCreated, JoinTokenRequest, TokenCreated, TokenRequest, TokenRow,
 };
 use crate::view::query::List;
 
@@ -140,42 +140,11 @@ async fn create(args: CreateArgs, context: &Context) -> Result<(), Failure> {
 }
 
 async fn revoke(token: &TokenName, context: &Context) -> Result<(), Failure> {
-    // The caller may lack read:token, and a token is revoked all the same.
-    let rows = context.optional("the tokens", tokens(context).await);
     let call = ApiCall::new(Method::DELETE, ["tokens", token.as_str()]).hint(HINT);
     context.client.send(call).await?;
-    let known = rows.as_ref().and_then(|rows| rows.iter().find(|row| row.name == token.as_str()));
-    let kept = known.filter(|row| row.user.is_none());
-    let mut revoked = json!({ "revoked": token });
-    if let Some(row) = kept.filter(|row| !further_roles(row).is_empty()) {
-        revoked["member_of"] = json!(row.member_of);
-        revoked["bindings"] = json!(row.bindings);
-    }
-    context.output.value(&revoked, || format!("{token} revoked"))?;
+    context.output.value(&json!({ "revoked": token }), || format!("{token} revoked"))?;
     super::standing_orders::warn_after_revocation(context).await;
-    if context.output.is_text() {
-        match kept.map(commands_to_remove) {
-            Some(commands) if !commands.is_empty() => note(&format!(
-                "The name keeps its roles, and a new token {token} would have them. Remove them with:\n  {}",
-                commands.join("\n  ")
-            )),
-            None if known.is_none() => {
-                note("Bindings and memberships of the name, if any, remain.")
-            }
-            _ => {}
-        }
-    }
     Ok(())
-}
-
-/// The commands that remove the memberships and bindings of a token's name.
-fn commands_to_remove(TokenRow { name, member_of, bindings, .. }: &TokenRow) -> Vec<String> {
-    let members = member_of.keys().map(|of| format!("orch project set {of} --member {name}=none"));
-    let bound = bindings.iter().map(|TokenBinding { role, project }| {
-        let flag = project.as_ref().map(|project| format!(" --project {project}"));
-        format!("orch role unbind {role} token:{name}{}", flag.unwrap_or_default())
-    });
-    members.chain(bound).collect()
 }
 
 fn format_project(project: Option<&String>) -> String {

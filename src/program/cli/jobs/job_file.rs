@@ -101,9 +101,8 @@ pub(crate) fn read_all(
     let first = of_compose.first().map(|(path, _)| path.with_file_name(".env"));
     let mut dot_envs = discovered.as_ref().map(|_| PathBuf::from(".env")).into_iter().chain(first);
     // Names alone take no variables into a project.
-    let dot_env = dot_envs
-        .find(|path| path.exists() && !path.is_dir())
-        .filter(|_| local.env_files.is_empty() && !compose.names_only);
+    let is_read = local.env_files.is_empty() && !compose.names_only;
+    let dot_env = dot_envs.find(|path| is_read && path.exists() && !path.is_dir());
     let mut application = None;
     if !of_compose.is_empty() {
         match compose::application(of_compose, discovered.as_ref(), flag, compose, &local) {

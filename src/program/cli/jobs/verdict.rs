@@ -152,7 +152,8 @@ pub(super) fn failed_on_some_nodes(
     let new = status.allocations.iter().filter(is_new);
     let ended = new.filter(|one| one.state == AllocationState::Failed);
     // Without a failing replica, the failures are those of tasks that are only being restarted.
-    let failing = status.failures.iter().filter(|_| row.failing > 0).map(|one| one.node.as_str());
+    let failures = if row.failing > 0 { &status.failures[..] } else { &[] };
+    let failing = failures.iter().map(|one| one.node.as_str());
     let failed = BTreeSet::from_iter(ended.filter_map(|one| one.node.as_deref()).chain(failing));
     let mut problems = Vec::new();
     if !failed.is_empty() {

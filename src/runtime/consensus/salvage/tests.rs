@@ -116,6 +116,7 @@ impl DataDir {
             rpc_addr: String::new(),
             api_addr: String::new(),
             join: Vec::new(),
+            joins_former_peers: false,
             tuning: Tuning::default(),
         };
         Consensus::open(config, Env::machine(), Metrics::new().unwrap()).await.err()

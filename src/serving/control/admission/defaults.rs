@@ -89,7 +89,7 @@ mod tests {
     use super::*;
     use crate::jobfile::{Format, read};
 
-    const SITE: &str = "job: web\nimage: a\nports: { http: 80 }\nexpose: { http: { host: a.example, \
+    const SITE: &str = "job: web\nreplicas: 1\nimage: a\nports: { http: 80 }\nexpose: { http: { host: a.example, \
                         auth: { forward: 'http://sso.default.orch/' }KEYS } }\n";
     const DUMP: &str = "job: dump\nsteps: { one: { image: a, run: 'dump | gzip' } }\n";
 

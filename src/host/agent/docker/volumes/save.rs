@@ -9,6 +9,7 @@ use bytes::{Buf as _, Bytes};
 use tokio::sync::mpsc;
 
 use super::{ContainerPause, VolumeOperation};
+use crate::agent::backups::NoCopy;
 use crate::agent::docker::files;
 use crate::agent::docker::temporary::CleanupActions;
 use crate::agent::runtime::{ExecOutput, RuntimeError};
@@ -61,7 +62,7 @@ impl VolumeOperation {
         &self,
         path: &Path,
         output: &mpsc::Sender<Bytes>,
-    ) -> Result<Result<(), String>, RuntimeError> {
+    ) -> Result<Result<(), NoCopy>, RuntimeError> {
         let (last, _) = if self.engine().podman.is_some() {
             self.copy("", Some(path.to_owned()), output).await?
         } else {
@@ -72,7 +73,7 @@ impl VolumeOperation {
             };
             let container = match self.container_with(mount, CleanupActions::default()).await {
                 Ok(container) => container,
-                Err(error) => return Ok(Err(format!("the engine can't mount its copy: {error}"))),
+                Err(error) => return Ok(Err(NoCopy::Mount(error))),
             };
             let copied = self.copy(&container.name, None, output).await;
             let removed = container.remove(self.engine()).await;

@@ -21,12 +21,12 @@ struct Decoded {
 
 impl Decoded {
     fn new<B>(head: &Response<B>) -> Self {
-        let head = (
-            head.version(),
-            head.status(),
-            head.extensions().get().cloned(),
-            head.headers().clone(),
-        );
+        let mut headers = head.headers().clone();
+        // hyper drops it while it reads, and the proxy before it forwards.
+        if headers.contains_key("transfer-encoding") {
+            headers.remove("content-length");
+        }
+        let head = (head.version(), head.status(), head.extensions().get().cloned(), headers);
         Self { head, body: Vec::new(), trailers: HeaderMap::new() }
     }
 
