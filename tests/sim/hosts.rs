@@ -29,7 +29,7 @@ struct Scenario {
 }
 
 async fn write(api: Client, written: Arc<Mutex<Vec<String>>>) {
-    for number in 0.. {
+    for number in 0..u64::MAX {
         let addr = server_addr(below(HOSTS as u64) as usize, API);
         let name = format!("v{number}");
         let path = format!("/v1/variables/{name}");

@@ -8,6 +8,7 @@ use clap::Args;
 
 use super::acme_flags::AcmeFlags;
 use super::chronos_flags::ChronosFlags;
+use super::consensus_settings::ConsensusSettings;
 pub use super::error::SettingsError;
 use super::guard_flags::{AuditExport, AuditFlags, RateFlags};
 use super::log_flags::LogFlags;
@@ -507,25 +508,6 @@ pub struct ProxyPart {
     /// How it joins the cluster; none: without certificates, or through the server in the same
     /// process.
     pub joins: Option<auth::config::Config>,
-}
-
-/// A server's data directory, and its name and addresses in the cluster.
-#[derive(Debug, Clone)]
-pub struct ConsensusSettings {
-    /// The directory of log and snapshots.
-    pub data_dir: PathBuf,
-    /// The name of this server, unique in the cluster.
-    pub name: ServerName,
-    /// `host:port` at which other servers reach its gRPC port.
-    pub rpc_addr: String,
-    /// `host:port` at which clients reach its API.
-    pub api_addr: String,
-    /// gRPC addresses of a cluster to join. Without any, an empty directory creates a new cluster.
-    pub join: Vec<String>,
-    /// Whether `join` is not a setting, but the server's record of its former peers.
-    pub joins_former_peers: bool,
-    /// The number of servers of a declared cluster.
-    pub expect: Option<usize>,
 }
 
 /// Configuration of a server.

@@ -16,6 +16,7 @@ mod bench_flags;
 mod bench_schedule_flags;
 mod bench_runner;
 mod chronos_flags;
+mod consensus_settings;
 mod error;
 mod expect_flag;
 mod file;
@@ -42,10 +43,11 @@ pub use self::bench_flags::{
 pub use self::bench_runner::{BenchApi, BenchContext, BenchFailure, BenchOutput};
 pub use self::bench_schedule_flags::{ScheduleBenchArgs, ScheduleCase};
 pub use self::chronos_flags::ChronosFlags;
+pub use self::consensus_settings::ConsensusSettings;
 pub use self::file::{ConfigFileError, lenient, peek, server_data_dir, tables, with_file};
 pub use self::flags::{
-    AgentFlags, ConsensusSettings, DevFlags, NodeFlags, ProcessConfig, ProxyPart, SERVER_DATA_DIR,
-    ServerFlags, ServerPart, SettingsError, host_name,
+    AgentFlags, DevFlags, NodeFlags, ProcessConfig, ProxyPart, SERVER_DATA_DIR, ServerFlags,
+    ServerPart, SettingsError, host_name,
 };
 pub use self::guard_flags::{AuditExport, AuditFlags, RateFlags};
 pub use self::log_flags::LogFlags;

@@ -13,6 +13,7 @@ use crate::model::job::{JobKind, JobSpec, NetworkMode, Protocol, VolumeSource};
 use crate::model::name::JobId;
 use crate::model::release::RemovalCause;
 use crate::model::time::Timestamp;
+use crate::model::work::WorkMeter;
 use crate::model::writers::{CopyDirectory, WriterPolicy};
 use crate::replicas::system_nodes;
 use crate::scheduler::{Fleet, NodeRefusal, NodeRefusals, PlacementRequest, PreparedNodes};
@@ -61,6 +62,14 @@ pub fn due_removals(
 pub(super) fn awaited_removal(state: &State, job: &Job, leaving: &[JobId]) -> Option<String> {
     let mut holders = leaving.iter().filter(|id| has_replicas(state, id)).peekable();
     holders.peek()?;
+    // A renamed migration would change the schema beside its earlier self.
+    if matches!(job.kind(), JobKind::Batch { .. }) && state.first_placed_at(job).is_none() {
+        let meter = WorkMeter::unlimited();
+        let mut all = leaving.iter();
+        if let Some(id) = all.find(|id| state.migration_runs(id, &meter).next().is_some()) {
+            return Some(format!("the migration {} is still running", id.name));
+        }
+    }
     let needed = new_claims(job);
     let mut live = state.live_of(&job.spec().id());
     if needed.is_empty() || live.any(|alloc| alloc.is_active() && job.runs_current(alloc.version)) {

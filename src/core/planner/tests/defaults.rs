@@ -332,3 +332,16 @@ fn a_lost_run_is_placed_again_if_its_file_allows_that_or_at_format_5() {
         assert!(running.len() == 1 && running != [run.id], "{format} {keys}: {running:?}");
     }
 }
+
+#[test]
+fn a_renamed_migration_waits_for_the_run_under_its_earlier_name() {
+    let (mut cluster, run) = migrating(Cluster::new(2));
+    let renamed = JobSpec { name: "schema".parse().unwrap(), ..migrate("three") };
+    let mut next = web("three");
+    next.depends_on[0].job = id("schema");
+    cluster.apply(release([renamed, next], &["migrate"]));
+    pass(&mut cluster, 60);
+    assert_eq!((ids(&cluster, "migrate"), ids(&cluster, "schema")), (vec![run], vec![]));
+    complete_migration(&mut cluster);
+    assert_eq!(ids(&cluster, "schema").len(), 1);
+}

@@ -108,7 +108,7 @@ pub(super) fn check_dot_env(
     }
     Err(Failure::usage(format!(
         "{} is for project {named}, and so is {}; choose the variables for {project} with \
-         --env-file",
+         --env-file, where .env gives it those of {named}",
         compose.name,
         dot_env.display()
     ))
