@@ -212,13 +212,13 @@ pub(super) fn redirect(
     if exposed.mode == Mode::Tls && secure {
         return Some(ForwardError::Misdirected.respond(&client.shared, Some(backend), from));
     }
-    // A redirect of what a balancer in front has decrypted would never end. So its header counts
-    // here also without `--trusted-proxy`: a client that lies exposes only its own request.
-    let was_tls = claims_tls == Some(true);
-    let is_known = claims_tls.is_some() || client.shared.config.https_port != 0;
+    // A redirect of what a balancer in front has decrypted would never end. So for a redirect that
+    // the file does not ask for, its header counts also without `--trusted-proxy`: a client that
+    // lies exposes only its own request.
+    let is_plain = claims_tls.map_or(client.shared.config.https_port != 0, |tls| !tls);
     let asks_for_tls = exposed.redirect_to_https
-        || (exposed.auth_transport == Some(AuthTransport::Https) && is_known);
-    let needs_tls = !secure && ((asks_for_tls && !was_tls) || exposed.mode == Mode::Tls);
+        || (exposed.auth_transport == Some(AuthTransport::Https) && is_plain);
+    let needs_tls = !secure && (asks_for_tls || exposed.mode == Mode::Tls);
     let is_alias =
         exposed.rules.redirect_from.iter().any(|alias| alias.as_str() == normalize_host(host));
     if client.port.is_some() || !(needs_tls || is_alias) {
