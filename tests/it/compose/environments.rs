@@ -59,6 +59,13 @@ fn a_contradiction_or_a_lost_value_is_refused_with_a_command_that_works() {
     let refusal = orch(&staging, "stop --file compose.yaml").code(2);
     orch(&staging, &proposed(&refusal)).ok().says(&["staging/web is stopping"]);
 
+    // Without a name, the variables belong to the project of the directory, once that runs.
+    fs::write(checkout.join("nameless.yaml"), "services: { api: { image: 'x:1' } }").unwrap();
+    orch(&[], "plan nameless.yaml -p staging").ok();
+    orch(&[], "run -d nameless.yaml").ok();
+    let refusal = orch(&[], "run -d nameless.yaml -p staging").code(2);
+    orch(&[], &proposed(&refusal.says(&["project checkout", "--env-file .env.staging"]))).ok();
+
     fs::remove_file(checkout.join(".env")).unwrap();
     let lost = [
         "shop/web would lose the value of STAGE",

@@ -306,7 +306,7 @@ pub(super) fn application(
     let builds = model.builds.unwrap_or_default().into_inner();
     Some(Application {
         project,
-        named_project: None,
+        own_project: super::OwnProject::default(),
         jobs,
         names,
         reordered_networks,

@@ -57,8 +57,8 @@ pub struct ComposeFile {
 pub struct Application {
     /// Their project.
     pub project: ProjectName,
-    /// The project that the files or their `.env` name, whichever the user has chosen.
-    pub named_project: Option<String>,
+    /// The project that the files have if the user chooses none.
+    pub own_project: OwnProject,
     /// Those of active profiles, in the order of the files.
     pub jobs: Vec<JobSpec>,
     /// The names of all, also of other profiles.
@@ -76,6 +76,14 @@ pub struct Application {
     pub unbuilt: Vec<String>,
     /// Whether the failure of one service undoes the others: `x-orch: { atomic: true }`.
     pub atomic: bool,
+}
+
+/// The project of the files themselves.
+#[derive(Debug, Clone, Default)]
+pub struct OwnProject {
+    pub name: String,
+    /// Whether the files or their `.env` name it; otherwise it is the name of their directory.
+    pub is_named: bool,
 }
 
 /// Why the files can't be used.
@@ -100,7 +108,7 @@ pub fn read(
     let (mut file_loader, problem) =
         DotEnvLoader::load(file_loader, &choice.variables, &mut report);
     let named = project::name(&given, choice, &file_loader, &report.budget);
-    let named_project = project::named(&given, &file_loader, &report.budget);
+    let own_project = project::own(&given, &file_loader, &report.budget);
     let dot_env_name = file_loader.name_of(".env");
     file_loader.set("COMPOSE_PROJECT_NAME", &named);
     let dot_env = file_loader.variables.clone();
@@ -119,7 +127,7 @@ pub fn read(
         report.explain_spaces(i, &file.text);
     }
     match (report.finish(), found) {
-        (None, Some(found)) => Ok(Application { named_project, ..found }),
+        (None, Some(found)) => Ok(Application { own_project, ..found }),
         (problems, _) => {
             let mut problems = problems.unwrap_or_default();
             // What follows from a problem, such as an empty variable, is none of its own.

@@ -1,7 +1,7 @@
 //! The name of an application's project, and names as jobs have them.
 
 use super::load::texts;
-use super::{ComposeFile, ComposeOptions};
+use super::{ComposeFile, ComposeOptions, OwnProject};
 use crate::syntax::reader::Diagnostics;
 use crate::syntax::yaml;
 use crate::variables::budget::ExpansionBudget;
@@ -15,27 +15,29 @@ pub(super) fn name(
     loader: &dyn FileLoader,
     budget: &ExpansionBudget,
 ) -> String {
-    let directory = || {
-        let directory = loader.directory();
-        directory.rsplit('/').next().unwrap_or_default().to_owned()
-    };
     let chosen =
         if choice.separate { None } else { choice.project.as_ref().map(ToString::to_string) };
     let of_machine = || loader.variable("COMPOSE_PROJECT_NAME").filter(|name| !name.is_empty());
     let name = chosen.or_else(of_machine);
-    let name = name.or_else(|| of_files(given, loader, budget)).unwrap_or_else(directory);
-    compose_name(&name)
+    let name = name.or_else(|| of_files(given, loader, budget));
+    compose_name(&name.unwrap_or_else(|| of_directory(loader)))
 }
 
-/// The project that `.env` or the files name.
-pub(super) fn named(
+fn of_directory(loader: &dyn FileLoader) -> String {
+    loader.directory().rsplit('/').next().unwrap_or_default().to_owned()
+}
+
+/// The project that `.env` or the files name, or else their directory.
+pub(super) fn own(
     given: &[ComposeFile],
     loader: &DotEnvLoader,
     budget: &ExpansionBudget,
-) -> Option<String> {
+) -> OwnProject {
     let of_dot_env = loader.variables.get("COMPOSE_PROJECT_NAME").filter(|name| !name.is_empty());
-    let name = of_dot_env.cloned().or_else(|| of_files(given, loader, budget))?;
-    Some(normalize_name(&compose_name(&name))).filter(|name| !name.is_empty())
+    let named = of_dot_env.cloned().or_else(|| of_files(given, loader, budget));
+    let is_named = named.is_some();
+    let name = normalize_name(&compose_name(&named.unwrap_or_else(|| of_directory(loader))));
+    OwnProject { name, is_named }
 }
 
 /// The last `name` in the files.

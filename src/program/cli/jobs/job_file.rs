@@ -14,7 +14,7 @@ use std::rc::Rc;
 use clap::Args;
 
 use self::env_files::EnvFiles;
-use self::projects::{ComposeTarget, check_dot_env, check_project};
+use self::projects::{ComposeTarget, DotEnvRefusal, check_dot_env, check_project};
 use super::compose::{self, ComposeFlags};
 use crate::common::failure::{Exit, Failure};
 use crate::common::output::format::{count, printable};
@@ -60,6 +60,7 @@ pub(crate) struct JobFiles {
     pub(crate) application: Option<Application>,
     /// What jobs lack because its source is missing on this machine.
     pub(crate) missing: BTreeMap<JobId, MissingValues>,
+    pub(crate) dot_env_refusal: Option<DotEnvRefusal>,
 }
 
 /// All files, or the problems of all of them. Jobs without a project get that of the flag. Without
@@ -128,12 +129,17 @@ pub(super) fn read_all(
                 dot_env,
             });
             check_project(&files, &named, target.as_ref(), flag, compose.files.several_projects)?;
-            target.map_or(Ok(()), |target| check_dot_env(&target, flag))?;
+            let dot_env_refusal = target.map_or(Ok(None), |target| check_dot_env(&target, flag))?;
             let (file, application) = application.unzip();
             files.extend(file);
             check_unique_names(&files)?;
             check_unique_routes(&files)?;
-            return Ok(JobFiles { files, application, missing: local.missing.take() });
+            return Ok(JobFiles {
+                files,
+                application,
+                missing: local.missing.take(),
+                dot_env_refusal,
+            });
         }
         1 => return Err(failures.remove(0)),
         _ => {}

@@ -70,8 +70,11 @@ enum PlanItem<'p> {
 
 pub(crate) async fn run(args: PlanArgs, context: &Context) -> Outcome {
     let paths = if args.file.is_empty() { &args.files } else { &args.file };
-    let JobFiles { mut files, application, missing } =
+    let JobFiles { mut files, application, missing, dot_env_refusal } =
         read_all(paths, &args.project, &args.compose)?;
+    if let Some(refusal) = dot_env_refusal {
+        refusal.check(context).await?;
+    }
     let mut removes = Vec::new();
     if let Some(application) = &application {
         print_project(application);

@@ -141,11 +141,15 @@ pub(crate) async fn run(args: RunArgs, context: &Context) -> Outcome {
 async fn submit(args: RunArgs, changed_images: &mut Vec<String>, context: &Context) -> Outcome {
     let compose = ComposeFlags { build: args.build, ..args.compose.clone() };
     let paths = if args.file.is_empty() { &args.files } else { &args.file };
-    let JobFiles { mut files, application, missing } = read_all(paths, &args.project, &compose)?;
+    let JobFiles { mut files, application, missing, dot_env_refusal } =
+        read_all(paths, &args.project, &compose)?;
     if args.dry_run {
         application.iter().for_each(print_differences);
         guard_new_files(&mut files, application.as_ref());
         return print_files(&files, context);
+    }
+    if let Some(refusal) = dot_env_refusal {
+        refusal.check(context).await?;
     }
     if let Some(application) = &application {
         print_project(application);

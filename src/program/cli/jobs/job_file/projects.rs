@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use super::JobFile;
-use crate::common::failure::{Failure, command_with};
+use crate::common::context::Context;
+use crate::common::failure::{Exit, Failure, command_with};
 use crate::common::target::{ProjectFlag, ProjectOrigin};
 use crate::jobfile::compose::Application;
-use crate::model::name::ProjectName;
+use crate::jobs::stop::{has_job_file, jobs_in};
+use crate::model::name::{JobId, JobName, ProjectName};
 
 /// The Compose files of a command.
 pub(super) struct ComposeTarget<'c> {
@@ -22,8 +24,8 @@ pub(super) struct ComposeTarget<'c> {
 impl ComposeTarget<'_> {
     /// Its `.env` and the project that this is for, if that is not `project`.
     fn foreign_dot_env(&self, project: &ProjectName) -> Option<(&PathBuf, &str)> {
-        let named = self.application.named_project.as_deref();
-        self.dot_env.as_ref().zip(named.filter(|named| *named != project.as_str()))
+        let own = Some(self.application.own_project.name.as_str());
+        self.dot_env.as_ref().zip(own.filter(|own| !own.is_empty() && *own != project.as_str()))
     }
 
     /// The flag that it needs to run in `project`; it names `.env.PROJECT` if that exists.
@@ -94,23 +96,51 @@ pub(super) fn check_project(
         .hint(command_with(&flags_for(chosen))))
 }
 
-/// Refuses to run an application in another project than its files name with the `.env` of that one.
+/// The refusal of a `.env` beside files without a name, which holds if the project of their
+/// directory has one of their services. The directory of a checkout in CI is no project.
+#[derive(Debug)]
+pub(crate) struct DotEnvRefusal {
+    services: Vec<JobId>,
+    failure: Failure,
+}
+
+impl DotEnvRefusal {
+    pub(crate) async fn check(self, context: &Context) -> Result<(), Failure> {
+        let Some(project) = self.services.first().map(|id| &id.project) else { return Ok(()) };
+        let jobs = match jobs_in(project, has_job_file, context).await {
+            // A token of one project, as CI has, can't tell whether another one exists.
+            Err(failure) if failure.is_denied || failure.exit == Exit::NOT_FOUND => return Ok(()),
+            jobs => jobs?,
+        };
+        let is_deployed = jobs.iter().any(|(id, _)| self.services.contains(id));
+        if is_deployed { Err(self.failure) } else { Ok(()) }
+    }
+}
+
+/// Refuses to run an application in another project than its own with the `.env` of that one.
 pub(super) fn check_dot_env(
     compose: &ComposeTarget<'_>,
     flag: &ProjectFlag,
-) -> Result<(), Failure> {
-    let project = &compose.application.project;
-    let Some((dot_env, named)) = compose.foreign_dot_env(project) else { return Ok(()) };
+) -> Result<Option<DotEnvRefusal>, Failure> {
+    let Application { project, own_project, names, .. } = compose.application;
+    let Some((dot_env, named)) = compose.foreign_dot_env(project) else { return Ok(None) };
     let mut flags = compose.env_flag(project);
     // `COMPOSE_PROJECT_NAME` may have been set for the refused command alone.
     if !matches!(flag.chosen(), Some((_, ProjectOrigin::Flag))) {
         flags.extend(project_flag(project));
     }
-    Err(Failure::usage(format!(
+    let failure = Failure::usage(format!(
         "{} is for project {named}, and so is {}; choose the variables for {project} with \
          --env-file, where .env gives it those of {named}",
         compose.name,
         dot_env.display()
     ))
-    .hint(command_with(&flags)))
+    .hint(command_with(&flags));
+    if own_project.is_named {
+        return Err(failure);
+    }
+    Ok(named.parse().ok().map(|own: ProjectName| {
+        let id = |name: &JobName| JobId { project: own.clone(), name: name.clone() };
+        DotEnvRefusal { services: names.iter().map(id).collect(), failure }
+    }))
 }
