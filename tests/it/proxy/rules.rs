@@ -1,5 +1,7 @@
 //! Rules and settings that need a cluster; `network/proxy/tests` has the others.
 
+use std::io::Write as _;
+use std::net::TcpStream;
 use std::process::Command;
 
 use super::certificates::{issuer, self_signed};
@@ -19,6 +21,8 @@ fn passwords_follow_their_secret_and_outlive_the_servers() {
     cluster.agent("n1", &["--runtime", "process"]);
     let proxy = cluster
         .proxy("p1", &["--proxy-default-certificate", "default.example", "--proxy-access-log"]);
+    let trusting = cluster.proxy("trusting", &["--trusted-proxy=127.0.0.0/8"]);
+    let stating = cluster.proxy("stating", &["--trusted-proxy=127.0.0.0/8", "--proxy-protocol"]);
     let file = |name: &str, text: &str| {
         let path = cluster.path().join(name);
         std::fs::write(&path, text).unwrap();
@@ -75,6 +79,19 @@ fn passwords_follow_their_secret_and_outlive_the_servers() {
     assert!(redirect.status() == 301 && cookie.ends_with("; Secure"), "{redirect:?}");
     assert_eq!(redirect.headers()["cache-control"], "no-store");
     assert_eq!(plain("cookie", cookie.split(';').next().unwrap()).status(), 401);
+    // Any client gets through a balancer that is trusted, or states that it has got HTTPS.
+    for (proxy, header, status) in [
+        (trusting, "", "401"),
+        (stating, "PROXY TCP4 192.0.2.1 192.0.2.2 5000 443\r\n", "401"),
+        (stating, "PROXY TCP4 192.0.2.1 192.0.2.2 5000 80\r\n", "301"),
+    ] {
+        wait_until(&format!("{status} after {header:?}"), LONG, || {
+            let mut stream = TcpStream::connect(proxy.port(80)).map_err(|why| why.to_string())?;
+            write!(stream, "{header}GET / HTTP/1.0\r\nHost: web.example\r\n\r\n").unwrap();
+            let response = std::io::read_to_string(stream).unwrap();
+            if response.split(' ').nth(1) == Some(status) { Ok(()) } else { Err(response) }
+        });
+    }
     put("ann:second").code(4).says(&["the password file of job"]);
     put(&htpasswd("second")).ok();
     expect("second", 200);

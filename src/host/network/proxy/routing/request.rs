@@ -208,16 +208,23 @@ fn route(
 /// file does not ask for, headers count also without `--trusted-proxy`: a client that lies exposes
 /// only its own request.
 fn exposes_password(client: &ClientConn, backend: &Backend, request: &request::Parts) -> bool {
-    backend.exposed.auth_transport == Some(AuthTransport::Https)
-        && match headers::claimed_transport(&request.headers) {
-            ClaimedTransport::Plain => true,
-            ClaimedTransport::Tls => false,
-            // Only browsers ask for that. They keep the cookie that ends a loop, and have sent no
-            // password yet.
-            ClaimedTransport::Unstated => request.headers.contains_key(UPGRADE_INSECURE_REQUESTS),
-            // Without a port of its own, TLS ends in front of this proxy.
-            ClaimedTransport::Direct => client.shared.config.https_port != 0,
+    if backend.exposed.auth_transport != Some(AuthTransport::Https) {
+        return false;
+    }
+    match headers::claimed_transport(&request.headers) {
+        ClaimedTransport::Plain => true,
+        ClaimedTransport::Tls => false,
+        // Without a port of its own, TLS ends in front of this proxy. So it does if a PROXY header
+        // says that the client has connected to the port of HTTPS.
+        ClaimedTransport::Direct if !client.origin.trusted => {
+            client.shared.config.https_port != 0 && client.local.port() != 443
         }
+        // Only browsers ask for that. They keep the cookie that ends a loop, and have sent no
+        // password yet.
+        ClaimedTransport::Unstated | ClaimedTransport::Direct => {
+            request.headers.contains_key(UPGRADE_INSECURE_REQUESTS)
+        }
+    }
 }
 
 /// The response to a request that has to come with TLS, or under another name.
