@@ -128,6 +128,7 @@ fn a_lost_node_has_no_tunnel_until_it_knows_the_freed_addresses() {
     let (web, _) = cluster.run("web", SHOP, 1);
     let (db, _) = cluster.run("db", SHOP, 2);
     cluster.run("cache", SHOP, 2);
+    cluster.report_readiness(web, AllocStatus::Running, false);
     cluster.lose(1);
     cluster.report(db, AllocStatus::Failed);
     assert_eq!(cluster.leases(2), Some(1));
