@@ -91,7 +91,7 @@ fn a_start_shows_its_download_and_an_old_replica_stops_only_when_the_new_files_a
         job("web", "exec sleep 1000", &more)
     };
     cluster.submit(&version("/slow/first"));
-    wait_for_status(&cluster, "web", &format!("fetching {}/slow/first", files.url));
+    wait_for_status(&cluster, "web", "fetching (hidden)");
     files.copy("run.gz", "first");
     let old = cluster.wait_healthy("web", 1)[0]["id"].clone();
 

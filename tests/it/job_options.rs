@@ -118,7 +118,7 @@ fn variables_come_from_files_beside_the_job_file() {
     let file = directory.join("once.yaml");
     fs::write(&file, text).unwrap();
     let file = file.display().to_string();
-    cluster.orch(&["plan", &file]).ok().says(&["+ environment.COLOR: blue"]);
+    cluster.orch(&["plan", &file, "--show-passwords"]).ok().says(&["+ environment.COLOR: blue"]);
     cluster.orch(&["run", &file]).ok();
     cluster.orch(&["logs", "once"]).ok().says(&["is blue a $b prod"]);
     let headers = [("Content-Type", "application/yaml")];
@@ -148,7 +148,7 @@ fn a_job_file_of_another_shell_and_of_compose_is_understood_or_warned_about() {
         "job: admin\ncommand: [sh, -c, 'echo $$PASSWORD']\n\
          environment: { LOGIN: '${ADMIN:-admin}', SHELL_HOME: x }\n",
     );
-    let reported = ["warning: command has $$PASSWORD", "environment.LOGIN has ${ADMIN:-admin}"];
+    let reported = ["warning: command has $$;", "environment.LOGIN has a variable"];
     cluster.orch(&["plan", &file]).ok().says(&reported);
     cluster.orch(&["run", &file, "--detach"]).ok().says(&reported);
     let file = cluster.job_file("job: fine\ncommand: [sh, -c, 'echo ${HOME} $$']\n");
@@ -225,7 +225,7 @@ fn all_checks_of_a_task_must_pass() {
     wait_until("the second check to fail", LONG, || {
         let rows = cluster.allocations("web")?;
         let message = rows.first().map(|row| row["message"].to_string()).unwrap_or_default();
-        if message.contains("test -e") { Ok(()) } else { Err(format!("{rows:?}")) }
+        if message.contains("test (hidden)") { Ok(()) } else { Err(format!("{rows:?}")) }
     });
     assert_eq!(cluster.ps("web")[0]["ready"], false);
     fs::write(&flag, "").unwrap();

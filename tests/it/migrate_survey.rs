@@ -101,7 +101,7 @@ fn a_scheduled_job_is_done_with_its_own_definition_and_its_schedule() {
     check(&state, &["--chronos", &live, "--accept-job", "billing"], "done done unknown");
 
     // A repeated import shows the differences, and applies them only with the flag.
-    let change = "~ environment.STAGE: test -> live";
+    let change = "~ environment.STAGE: changed";
     cluster.orch(&["migrate", "cron", &live]).code(4).says(&[change, "--update"]);
     cluster.orch(&["migrate", "cron", &live, "--update"]).ok().says(&[change, "updated"]);
     let disabled = billing("live", true);
@@ -159,8 +159,8 @@ fn a_job_of_an_earlier_translation_is_kept_until_it_is_updated() {
     let file = cluster.orch(&[&import[..], &["--dry-run"]].concat()).ok().stdout;
     let lines = file.lines().filter(|line| !line.contains("chronos.job") && *line != "labels:");
     cluster.submit(&Vec::from_iter(lines).join("\n").replace(" --dry-run", "")).ok();
-    cluster.orch(&import).ok().says(&["+ command: true --dry-run"]);
-    cluster.orch(&import).ok().says(&["+ command: true --dry-run", "unchanged"]);
+    cluster.orch(&import).ok().says(&["~ command: changed"]);
+    cluster.orch(&import).ok().says(&["~ command: changed", "unchanged"]);
 }
 
 #[test]

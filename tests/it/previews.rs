@@ -48,7 +48,7 @@ fn a_branch_runs_within_its_template_until_it_is_deleted() {
     let refused = member.json("PUT", "/v1/sources/git?project=shop", &put).text();
     assert!(refused.contains("write:project"), "{refused}");
     let flags = "--ref main --every 1s --credentials login --previews pr/* --preview-like base \
-                 --preview-domain pr.example.org";
+                 --preview-domain pr.example.org --until-applied";
     orch(&format!("source put git -p shop --git {} {flags}", git.url)).ok();
 
     let status = until("/previews/0/state", "synced");

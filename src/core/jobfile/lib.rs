@@ -14,7 +14,7 @@ mod alerts;
 pub mod compose;
 mod jobs;
 mod keys;
-pub mod passwords;
+pub mod values;
 mod policy;
 mod runs;
 pub mod sources;

@@ -14,7 +14,7 @@ mod check_headers;
 mod expose;
 mod networks;
 mod options;
-mod passwords;
+mod values;
 mod policies;
 mod refusals;
 mod released;

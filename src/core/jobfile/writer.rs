@@ -29,8 +29,8 @@ use crate::model::name::{JobId, NetworkName};
 use crate::model::runs::workflow::WebhookTarget;
 use crate::model::time::Millis;
 use crate::model::values::resources::ResourceRequest;
-use crate::passwords::placeholder_field;
 use crate::tasks::options::{AFTER_FILES, BEFORE_FILES, TaskOption};
+use crate::values::placeholder_field;
 
 /// Keys with secret values, which are never returned.
 pub const HIDDEN_FIELDS: [&str; 2] = ["password", "secret"];
@@ -114,7 +114,7 @@ fn own_labels<'s>(spec: &'s JobSpec, task: &'s TaskSpec) -> BTreeMap<&'s str, &'
     own.map(|(key, value)| (key.as_str(), value.as_str())).collect()
 }
 
-/// The job file without the values that no caller gets. `passwords` hides more.
+/// The job file without the values that no caller gets. `values` hides more.
 pub fn redacted(spec: &JobSpec) -> Value {
     let mut file = with_secrets(spec);
     redact(&mut file);
@@ -165,7 +165,7 @@ pub fn fill_hidden(job: &mut JobSpec, stored: Option<&JobSpec>) -> Result<(), St
         })?;
         job.clone_from(same);
     }
-    match placeholder_field(with_secrets(job), || stored.map_or(Value::Null, with_secrets)) {
+    match placeholder_field(&with_secrets(job), || stored.map_or(Value::Null, with_secrets)) {
         Some(field) => Err(format!(
             "job {id}: {field} has (hidden) in place of a value; set it again, or get the file \
              from orch inspect with a token that has write:job"

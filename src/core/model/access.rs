@@ -219,6 +219,9 @@ pub struct Permission {
 }
 
 impl Permission {
+    /// Shows the values in jobs to a caller that may not change them; since format 6.
+    pub const REVEAL_JOB: Self = Self::new(Verb::Reveal, Kind::Job);
+
     pub const fn new(verb: Verb, kind: Kind) -> Self {
         Self { verb, kind }
     }
@@ -259,18 +262,19 @@ impl Permission {
         Self::all().filter(|permission| !permission.needs_fifth_format())
     }
 
-    /// All valid permissions.
+    /// All valid permissions but [`Self::REVEAL_JOB`], which `write:job` includes.
     pub fn all() -> impl Iterator<Item = Self> {
         let verbs = Verb::ALL.iter();
         let all = verbs.flat_map(|verb| Kind::ALL.iter().map(|kind| Self::new(*verb, *kind)));
-        all.filter(|permission| permission.exists())
+        all.filter(|permission| permission.exists() && *permission != Self::REVEAL_JOB)
     }
 
     fn exists(self) -> bool {
         match self.verb {
             Verb::Read => true,
             Verb::Write => self.kind != Kind::Audit && self.kind != Kind::Metrics,
-            Verb::Use | Verb::Reveal => self.kind == Kind::Secret,
+            Verb::Use => self.kind == Kind::Secret,
+            Verb::Reveal => matches!(self.kind, Kind::Secret | Kind::Job),
             Verb::Publish | Verb::Subscribe => self.kind == Kind::Topic,
             _ => self.kind == Kind::Job,
         }

@@ -81,6 +81,8 @@ pub struct PlanInputs {
     pub node_timeout: Millis,
     /// Ready nodes that miss heartbeats: their replicas may or may not be as the state says.
     pub suspect: BTreeSet<NodeName>,
+    /// Replicas with routes that a proxy has not reached yet, so that they can't replace others.
+    pub unreached: BTreeSet<crate::model::name::AllocId>,
     /// Replacements that are being prepared; none: all images are where they are needed.
     pub replacements: Option<Replacements>,
     /// Cluster time has jumped, and the clocks of servers or agents don't agree with it yet.

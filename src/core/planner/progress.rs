@@ -217,7 +217,9 @@ fn current_wait(
         None if progress.updated < progress.wanted.min(if waiting { set } else { u32::MAX }) => {
             let (first, previous) = first_missing(state, job, deployment);
             let explanation = explain_replica(state, spec, first, previous);
-            let what = if explanation.fits.is_empty() {
+            let what = if state.live_in(&deployment.job, first).any(|old| !old.is_active()) {
+                format!("the old {name}.{first} to stop")
+            } else if explanation.fits.is_empty() {
                 format!("a node that can take another replica ({})", explanation.refusals)
             } else if previous.is_some() && job.order() == UpdateOrder::StopFirst {
                 let has_files = spec.tasks.iter().any(|task| !task.options.fetch.is_empty());

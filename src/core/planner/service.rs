@@ -1,6 +1,8 @@
 //! Services: keeps the desired number of replicas on suitable nodes, and updates them. Never stops
 //! so many that fewer stay ready than the job's update policy guarantees.
 
+mod rollout;
+
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,6 +25,8 @@ use crate::model::nodes::node::NodeState;
 use crate::model::time::{Millis, Timestamp};
 use crate::state::Job;
 
+/// How often a replica is looked at that proxies have not reached.
+const PROXY_POLL_INTERVAL: Millis = Millis(50);
 /// If two allocations run for the same replica, the time that the older one has to become ready
 /// before the newer one, which is ready, is kept.
 const RECONNECT_READY_TIMEOUT: Millis = Millis::from_secs(30);
@@ -150,6 +154,10 @@ impl<'s> ServicePass<'_, 's> {
     /// No event announces that an allocation has been ready for long enough, or that its agent
     /// answers again.
     fn replan_when_settled(&mut self, alloc: &Allocation) {
+        // Reports of proxies are no events.
+        if self.is_unreached(alloc) {
+            self.pass.plan.schedule_replan(self.pass.inputs.now + PROXY_POLL_INTERVAL);
+        }
         self.pass.is_suspect(alloc);
         let at = alloc.ready_since + self.job.spec().update.min_healthy;
         if alloc.available() && at > self.pass.inputs.now {
@@ -164,7 +172,15 @@ impl<'s> ServicePass<'_, 's> {
 
     /// Whether an allocation may take the place of another. A silent agent would report no crash.
     fn is_settled(&self, alloc: &Allocation) -> bool {
-        self.settled.contains(alloc) && !self.pass.inputs.suspect.contains(&alloc.node)
+        self.settled.contains(alloc)
+            && !self.pass.inputs.suspect.contains(&alloc.node)
+            && !self.is_unreached(alloc)
+    }
+
+    /// Whether proxies have yet to reach a replica that starts before its predecessor stops.
+    fn is_unreached(&self, alloc: &Allocation) -> bool {
+        self.pass.inputs.unreached.contains(&alloc.id)
+            && self.pass.state.live_in(self.id, alloc.index).any(|other| other.id < alloc.id)
     }
 
     /// Whether an allocation receives traffic.
@@ -675,126 +691,6 @@ impl<'s> ServicePass<'_, 's> {
             prepared: self.pass.prepared_nodes(self.id, index, version),
             now: self.pass.inputs.now,
             step: None,
-        }
-    }
-
-    /// Takes the next steps of the deployment, as far as enough replicas stay ready.
-    fn advance_deployment(&mut self, slots: &mut BTreeMap<u32, ReplicaSlot<'s>>) {
-        let rolling = match self.mode {
-            DeploymentMode::Keep => return,
-            DeploymentMode::Beside(_) => false,
-            DeploymentMode::Roll | DeploymentMode::Switched { .. } => true,
-        };
-        let mut turns: Vec<u32> = slots
-            .iter()
-            .filter(|(_, slot)| slot.new.is_empty() && !slot.old.is_empty())
-            .map(|(index, _)| *index)
-            .collect();
-        if let DeploymentMode::Beside(count) = self.mode {
-            turns.retain(|index| *index < count);
-        }
-        // Replicas that have to leave their node first, those last whose images can't be had.
-        turns.sort_by_key(|index| {
-            let leaves = |alloc: &Allocation| self.move_reason(alloc).is_some();
-            let slot = &slots[index];
-            let waits = self.pass.waits_for_images(self.id, *index, self.job.current().version);
-            (waits, !slot.old.iter().any(|alloc| leaves(alloc)), *index)
-        });
-        let limits = self.job.unavailable_and_surge(self.desired);
-        if let (DeploymentMode::Roll, (1.., 1..)) = (self.mode, limits) {
-            return self.roll_mixed(slots, turns, limits);
-        }
-        // For other replicas of the job: no node can take them.
-        let mut no_capacity = false;
-        // So many have their images fetched while others are being replaced.
-        let mut ahead = self.max_parallel().saturating_mul(2);
-        for index in turns {
-            let Some(slot) = slots.get_mut(&index) else { continue };
-            if self.is_delayed(index, slot, true) {
-                continue;
-            }
-            let Some(old) = slot.old.iter().copied().max_by_key(|a| (a.available(), a.id)) else {
-                continue;
-            };
-            let version = self.job.current().version;
-            if !rolling {
-                self.request_placement(index, slot, version, Some(old));
-                continue;
-            }
-            let order = match self.mode {
-                // The old set is kept.
-                DeploymentMode::Switched { old_until: None } => UpdateOrder::StartFirst,
-                _ => self.job.order(),
-            };
-            let can_proceed = self.can_update_more();
-            if ahead == 0 || (!can_proceed && order == UpdateOrder::StartFirst) {
-                break;
-            }
-            match order {
-                UpdateOrder::StartFirst => {
-                    self.in_flight += 1;
-                    self.request_placement(index, slot, version, Some(old));
-                }
-                UpdateOrder::StopFirst => {
-                    if !self.can_place_replacement(index) || no_capacity {
-                        continue;
-                    }
-                    let request = self.placement_request(index, slot, version, Some(old));
-                    let readiness = self.pass.prepare_replacement(&request);
-                    no_capacity = readiness == ReplacementReadiness::NoCapacity
-                        && request.is_interchangeable(self.pass.state);
-                    ahead = ahead.saturating_sub(u32::from(
-                        !can_proceed || readiness != ReplacementReadiness::Ready,
-                    ));
-                    if can_proceed
-                        && readiness == ReplacementReadiness::Ready
-                        && self.may_stop(slot, old)
-                    {
-                        self.in_flight += 1;
-                        self.stop(slot, old, StopReason::Updated);
-                    }
-                }
-            }
-        }
-    }
-
-    /// Replaces some replicas stop-first, and others start-first. Stops come first: on a full
-    /// cluster only they make progress, also for the last replica.
-    fn roll_mixed(
-        &mut self,
-        slots: &mut BTreeMap<u32, ReplicaSlot<'s>>,
-        turns: Vec<u32>,
-        (unavailable, surge): (u32, u32),
-    ) {
-        let mut stops =
-            unavailable.saturating_sub(self.in_flight.saturating_sub(self.replacements));
-        let mut starts = surge.saturating_sub(self.replacements);
-        let version = self.job.current().version;
-        for index in turns {
-            if stops + starts == 0 {
-                break;
-            }
-            let Some(slot) = slots.get_mut(&index) else { break };
-            let old = slot.old.iter().copied().max_by_key(|alloc| (alloc.available(), alloc.id));
-            let Some(old) = old else { continue };
-            if self.is_delayed(index, slot, true) {
-                continue;
-            }
-            if stops > 0 && self.can_place_replacement(index) {
-                stops -= 1;
-                let request = self.placement_request(index, slot, version, Some(old));
-                if self.pass.prepare_replacement(&request) != ReplacementReadiness::Ready {
-                    continue;
-                }
-                if self.may_stop(slot, old) {
-                    self.stop(slot, old, StopReason::Updated);
-                    continue;
-                }
-            }
-            if starts > 0 {
-                starts -= 1;
-                self.request_placement(index, slot, version, Some(old));
-            }
         }
     }
 }

@@ -59,6 +59,7 @@ struct Cluster {
     now: Timestamp,
     silent: BTreeSet<NodeName>,
     suspect: BTreeSet<NodeName>,
+    unreached: BTreeSet<AllocId>,
     /// Steps that an agent takes to start something.
     slow: u32,
     seen: BTreeMap<AllocId, u32>,
@@ -96,6 +97,7 @@ impl Cluster {
             now: Timestamp(1_000_000),
             silent: BTreeSet::new(),
             suspect: BTreeSet::new(),
+            unreached: BTreeSet::new(),
             slow: 0,
             seen: BTreeMap::new(),
             rebooted: BTreeSet::new(),
@@ -157,6 +159,7 @@ impl Cluster {
             last_heartbeat,
             node_timeout,
             suspect: self.suspect.clone(),
+            unreached: self.unreached.clone(),
             replacements: successors,
             is_time_in_doubt: false,
         };

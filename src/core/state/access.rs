@@ -26,7 +26,7 @@ use crate::limits::{
 use crate::model::access::issuer::{TokenHolder, User};
 use crate::model::access::{
     ANONYMOUS_TOKEN, Admission, ApiToken, Authority, BrowserSession, Digest, IssuedCertificate,
-    JoinToken, KeyId, MemberId, MemberRole,
+    JoinToken, KeyId, MemberId, MemberRole, Permission,
 };
 use crate::model::name::{NodeName, ProjectName, ServerName, TokenName};
 use crate::model::nodes::node::NodeState;
@@ -130,6 +130,9 @@ impl Change for AccessChange {
     fn format(&self) -> u32 {
         match self {
             Self::EndSession { .. } => Rule::EndedSessions.format(),
+            Self::CreateToken { token, .. } if token.allow.contains(&Permission::REVEAL_JOB) => {
+                Rule::RevealedJobs.format()
+            }
             _ => FORMAT_MIN,
         }
     }

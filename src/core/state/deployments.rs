@@ -4,7 +4,8 @@
 //! planners derive the next one from the allocations, so that a leader change loses nothing. Only
 //! promotion, pause, failure and completion are commands.
 //!
-//! The folder also has `checks` and `releases`. May use `proxies`, `images`, `projects` and `jobs`.
+//! The folder also has `checks`, `conflicts`, `releases` and the `verdict`. May use `proxies`,
+//! `images`, `projects`, `volumes` and `jobs`.
 //!
 //! What always holds:
 //! - A release is one log entry. A job that leaves with it stops when its successors are up, or
@@ -13,7 +14,9 @@
 //!   too (`state/deployments/releases/deferred`).
 
 pub mod checks;
+pub mod conflicts;
 pub mod releases;
+pub mod verdict;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -310,6 +310,9 @@ pub struct Submit {
     pub if_version: Option<u64>,
     /// The project for jobs whose job file names no project [default: default].
     pub project: Option<String>,
+    /// Accepts that a job starts without the data that it has now, for example on an empty volume.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub accept_empty: bool,
 }
 
 /// Parameters of a request for a [plan](/ui/manual/terms#words).

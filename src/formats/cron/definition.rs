@@ -20,7 +20,7 @@ use crate::jobfile;
 use crate::model::values::text::decode;
 
 /// The label with Chronos' fields, as JSON.
-pub const LABEL: &str = jobfile::passwords::CHRONOS_LABEL;
+pub const LABEL: &str = jobfile::values::CHRONOS_LABEL;
 /// The label's key for the number of the translation. The first, of release 0.4.0, has none.
 const TRANSLATION: &str = "orchTranslation";
 /// Shown for a job without `epsilon`, since the clients of Chronos 2 expect a period.

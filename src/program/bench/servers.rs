@@ -71,7 +71,7 @@ impl LocalServers {
         let clock = env.clock.clone();
         let (consensus, services) = Consensus::open(own, env, metrics.clone()).await?;
         let (handle, agents) =
-            server::start(consensus.clone(), config, clock, metrics, self.stop.clone());
+            server::start(consensus.clone(), None, config, clock, metrics, self.stop.clone());
         let networks =
             NetworkService::start(consensus.clone(), config.network_range, handle.supervisor());
         let rpc_task = tokio::spawn(async move {

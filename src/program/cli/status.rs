@@ -7,6 +7,7 @@
 pub(crate) mod noun;
 
 use clap::Args;
+use futures::FutureExt as _;
 
 use crate::alerts::{self, notifications};
 use crate::common::client::ApiCall;
@@ -74,11 +75,16 @@ pub(crate) async fn run(args: StatusArgs, context: &Context) -> Outcome {
         None if args.in_progress => in_progress::list(args.project.name(), context).await?,
         None => list(&args, context).await?,
     }
-    crate::servers::server::warn_of_clocks(context).await;
-    crate::servers::restore_pause::warn_of_pause(context).await;
-    if args.job.is_none() {
-        crate::zk::warn_of_clients(context).await;
-    }
+    let of_clients = async {
+        if args.job.is_none() {
+            crate::zk::warn_of_clients(context).await;
+        }
+    };
+    tokio::join!(
+        crate::servers::server::warn_of_clocks(context),
+        crate::servers::restore_pause::warn_of_pause(context),
+        of_clients
+    );
     Ok(context.report_exit())
 }
 
@@ -107,23 +113,30 @@ async fn list(args: &StatusArgs, context: &Context) -> Result<(), Failure> {
         ]
     })?;
     if output.is_text() {
-        let status = context.client.json(ApiCall::get(["marathon"])).await;
-        let status = context.optional("the state of Marathon's API", status).unwrap_or_default();
-        let text = in_progress::overview(args.project.name(), context).await
-            + &crate::volumes::operations::incomplete_warnings(args.project.name(), context).await
-            + &sources::show::overview(args.project.name(), context).await
-            + &backups::show::overview(args.project.name(), context).await
-            + &marathon_warnings(&status, output)
-            + &exceptions(args, context).await
-            + &crate::proxies::certificate::warnings(context).await
-            + &notifications::warnings(context).await
-            + &crate::nodes::pool::warnings(context).await
-            + &crate::topics::warnings(context, args.project.name()).await
-            + &crate::networks::warnings::warnings(context, args.project.name()).await
-            + &crate::access::standing_orders::warnings(context, args.project.name()).await
-            + &image_warnings(args.project.name(), None, context).await
-            + &clear_text_routes(args.project.name(), context).await
-            + &controller_errors(context).await;
+        let project = || args.project.name();
+        let marathon = async {
+            let status = context.client.json(ApiCall::get(["marathon"])).await;
+            let status = context.optional("the state of Marathon's API", status);
+            marathon_warnings(&status.unwrap_or_default(), output)
+        };
+        let parts = [
+            in_progress::overview(project(), context).boxed_local(),
+            crate::volumes::operations::incomplete_warnings(project(), context).boxed_local(),
+            sources::show::overview(project(), context).boxed_local(),
+            backups::show::overview(project(), context).boxed_local(),
+            marathon.boxed_local(),
+            exceptions(args, context).boxed_local(),
+            crate::proxies::certificate::warnings(context).boxed_local(),
+            notifications::warnings(context).boxed_local(),
+            crate::nodes::pool::warnings(context).boxed_local(),
+            crate::topics::warnings(context, project()).boxed_local(),
+            crate::networks::warnings::warnings(context, project()).boxed_local(),
+            crate::access::standing_orders::warnings(context, project()).boxed_local(),
+            image_warnings(project(), None, context).boxed_local(),
+            clear_text_routes(project(), context).boxed_local(),
+            controller_errors(context).boxed_local(),
+        ];
+        let text = futures::future::join_all(parts).await.concat();
         if !text.is_empty() {
             output.text(&text)?;
         }
@@ -222,9 +235,18 @@ async fn image_warnings(
     let rows = context.optional("the pushed images", rows).unwrap_or_default();
     let needed =
         rows.iter().filter(|row| row.is_needed() && job.is_none_or(|job| row.jobs.contains(job)));
-    let lines = needed.filter_map(|row| {
-        let line = format!("image {} ({}) {}", row.name, short(&row.digest), row.problem.as_ref()?);
-        Some(format!("\nwarning: {}", printable(&line)))
+    // While a server is down, all of them have the same problem.
+    let mut by_problem = std::collections::BTreeMap::<_, Vec<_>>::new();
+    for row in needed {
+        row.problem.iter().for_each(|problem| by_problem.entry(problem).or_default().push(row));
+    }
+    let lines = by_problem.into_iter().map(|(problem, rows)| {
+        let more = match rows.len() - 1 {
+            0 => String::new(),
+            more => format!("; so do {more} more, see: orch image ls"),
+        };
+        let line = format!("image {} ({}) {problem}{more}", rows[0].name, short(&rows[0].digest));
+        format!("\nwarning: {}", printable(&line))
     });
     let text = String::from_iter(lines);
     if text.is_empty() { text } else { text + "\n" }

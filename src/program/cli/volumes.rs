@@ -18,7 +18,7 @@ use reqwest::{Method, StatusCode};
 
 use self::lookup::{VolumeScope, not_found};
 use crate::common::client::{ApiCall, read_json};
-use crate::common::confirm::{confirm, is_interactive};
+use crate::common::confirm::confirm;
 use crate::common::context::Context;
 use crate::common::failure::{Exit, Failure, Outcome};
 use crate::common::follow::Follower;
@@ -298,8 +298,7 @@ async fn remove(
     }
     let warnings: Vec<_> = volumes.iter().filter_map(|one| one.removal_warning.as_ref()).collect();
     warnings.iter().for_each(|text| warn(text));
-    // A script continues, since its jobs may not need the data.
-    if !warnings.is_empty() && is_interactive(context) {
+    if !warnings.is_empty() {
         confirm(yes, "This removes the data for good.")?;
     }
     let mut follower = Follower::new("the removal", "orch volume ls".to_owned())?;

@@ -157,7 +157,7 @@ impl RunningProxy {
         let last = ProxyStatus {
             has_left: true,
             traffic: Vec::new(),
-            ..self.reporter.current_report(0.0)
+            ..self.reporter.current_report(0.0, self.reporter.cluster.services.position())
         };
         let limit = Duration::from_millis(fault::number("PROXY_SIGN_OFF_MS", SIGN_OFF_MS));
         let _ = tokio::time::timeout(limit, self.reporter.cluster.report(&last, false)).await;
@@ -198,11 +198,20 @@ impl StatusReporter {
             }
             let since = std::mem::replace(&mut before, Instant::now()).elapsed().as_secs_f64();
             let access_log = self.config.access_log || self.proxy.access_log().is_used();
-            self.cluster.report(&self.current_report(since), access_log).await;
+            // The checks cover at least the services of this position.
+            let position = self.cluster.services.position();
+            let checks = self.proxy.check_routes().await;
+            let status = ProxyStatus {
+                failing: Vec::from_iter(checks.failing),
+                unreached: Vec::from_iter(checks.unreached),
+                refused_auth: Vec::from_iter(checks.refused_auth),
+                ..self.current_report(since, position)
+            };
+            self.cluster.report(&status, access_log).await;
         }
     }
 
-    fn current_report(&self, since: f64) -> ProxyStatus {
+    fn current_report(&self, since: f64, position: u64) -> ProxyStatus {
         let measured = self.proxy.metrics();
         let total = measured.services.iter().map(requests).sum::<u64>();
         let new = total.saturating_sub(self.total.swap(total, Relaxed));
@@ -221,11 +230,11 @@ impl StatusReporter {
             traffic: self.proxy.traffic(),
             groups: self.config.groups.clone(),
             has_left: false,
-            position: Some(self.cluster.services.position()),
+            position: Some(position),
             host_id: host_id(),
-            failing: self.proxy.failing_jobs(),
             unresolved: self.proxy.unresolved_jobs(),
             lookups: self.cluster.services.node_lookups(),
+            ..ProxyStatus::default()
         }
     }
 

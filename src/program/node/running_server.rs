@@ -189,6 +189,7 @@ impl Server {
         security.iter().for_each(|security| expiries::export_members(security, &gauges));
         let (handle, agents) = server::start(
             consensus.clone(),
+            Some(vault.clone()),
             server::Config { traces: part.traces.is_some(), ..part.server },
             clock.clone(),
             metrics.clone(),
@@ -462,10 +463,12 @@ impl ServerStartup<'_> {
     }
 
     fn start_proxy_service(&self, routes: &mut RoutesBuilder) -> server::ProxyReports {
-        let (service, proxies) = server::ProxyService::service(
+        let proxies = self.handle.proxies();
+        let service = server::ProxyService::service(
             self.consensus.clone(),
             self.security.map(|security| security.trust.signer.clone()),
             self.vault.clone(),
+            proxies.clone(),
             self.planners.clone(),
         );
         self.supervisor.spawn(server::ProxyTracker {

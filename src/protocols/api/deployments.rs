@@ -2,6 +2,7 @@
 //!
 //! The folder also has `releases`. May use `transport`, `configuration` and `jobs`.
 
+pub(crate) mod progress;
 pub(crate) mod releases;
 
 use axum::extract::State;
@@ -27,7 +28,7 @@ use crate::http::routes::{Route, route};
 use crate::model::deployments::deployment::DeploymentId;
 use crate::model::name::{JobId, JobName};
 use crate::model::reason::Reason;
-use crate::query::access::passwords::redactor_for;
+use crate::query::access::values::redactor_for;
 use crate::query::deployments::{deployment, release};
 use crate::query::images::pushed::outdated_warning;
 use crate::query::volumes::submission::of_redeployment;
@@ -234,6 +235,7 @@ pub(super) async fn rollback_job(
     }
     if let Some(to) = target {
         check_pinned_images(&context, &state, &job, to.version).await?;
+        crate::query::admission::check_return(&state, &[&to.spec], ask.accept_empty)?;
     }
     let warnings = state.job(&job).and_then(|known| {
         let to = state.rollback_target(known, ask.version)?;

@@ -8,6 +8,7 @@ pub(crate) mod allocations;
 pub(crate) mod endpoints;
 pub(crate) mod plan;
 pub(crate) mod rebalance;
+pub(crate) mod stops;
 pub(crate) mod submit;
 pub(crate) mod withdrawals;
 
@@ -19,10 +20,11 @@ use axum::response::{IntoResponse, Response};
 use super::proxies::add_port_problems;
 use super::transport::page;
 use super::view::Page;
+use super::view::jobs::follow::{Follow, VersionGoal};
 use super::view::jobs::graph::GraphRow;
 use super::view::jobs::job::{JobChanged, JobRow, JobStatus, JobVersionRow, ScaleRequest};
 use super::view::query::{
-    ListJobs, ListVersions, ProjectRead, ProjectWrite, ReadSpec, StopJob, WriteHeaders,
+    ListJobs, ListVersions, ProjectRead, ProjectWrite, ReadSpec, WriteHeaders,
 };
 use crate::control::{Caller, Context, Problem, blocking, project};
 use crate::http::extract::{IdempotencyKey, JsonBody, ListScope, Params, PathParam};
@@ -31,7 +33,7 @@ use crate::http::routes::{Route, route};
 use crate::model::jobs::job::{JobKind, JobSpec};
 use crate::model::name::{JobId, JobName};
 use crate::model::time::Millis;
-use crate::query::access::passwords;
+use crate::query::access::values;
 use crate::query::deployments::release;
 use crate::query::jobs::{graph, job};
 use crate::server::ProxyReach;
@@ -46,7 +48,6 @@ pub(crate) const ROUTES: &[Route] = &[
     route!(list_job_versions, Read, Job, Project).audited(),
     route!(scale_job, Control, Job, Project),
     route!(unpin_job, Control, Job, Project),
-    route!(stop_job, Write, Job, Project),
 ];
 
 const YAML: &str = "application/yaml";
@@ -62,7 +63,7 @@ pub(super) async fn list_jobs(
     Params(query): Params<ListJobs>,
     ListScope(listed): ListScope,
 ) -> Result<Indexed<Page<JobRow>>, ProblemResponse> {
-    let redactor = passwords::redactor_for(&caller);
+    let redactor = values::redactor_for(&caller);
     let ask: page::PageRequest<JobId> = page::parse_request(query.limit, query.cursor.as_deref())?;
     let view = context.view(query.consistency).await?;
     let now = context.consensus.state_time();
@@ -104,7 +105,7 @@ pub(super) async fn read_job(
     PathParam(name): PathParam<JobName>,
     Params(query): Params<ProjectRead>,
 ) -> Result<Indexed<JobStatus>, ProblemResponse> {
-    let redactor = passwords::redactor_for(&caller);
+    let redactor = values::redactor_for(&caller);
     let id = JobId { project: project(query.project.as_deref())?, name };
     let view = context.view(query.consistency).await?;
     let now = context.clock.now();
@@ -113,7 +114,7 @@ pub(super) async fn read_job(
     blocking(&context, move || {
         let known = view.state.job(&id).ok_or_else(|| Problem::not_found("job", &id))?;
         let mut status = job::status(&view.state, now, &id, known, &redactor);
-        status.spec = passwords::file_for(&caller, &view.state, known.spec());
+        status.spec = values::file_for(&caller, known.spec());
         if !status.exposed.is_empty() {
             let reach = ProxyReach::new(&proxies, &view.state, cluster_time);
             add_port_problems(&mut status.exposed, known.spec(), &reach);
@@ -123,7 +124,7 @@ pub(super) async fn read_job(
     .await?
 }
 
-/// A version of a job as a job file; in YAML with `Accept: application/yaml`. Passwords and the
+/// A version of a job as a job file; in YAML with `Accept: application/yaml`. Values and the
 /// contents of files need `write:job`.
 #[utoipa::path(
     get, path = "/v1/jobs/{name}/spec", tag = "jobs",
@@ -155,7 +156,7 @@ pub(super) async fn read_job_spec(
             .map(|version| &version.spec)
             .ok_or_else(|| Problem::not_found("version", format!("{wanted} of job {id}")))?,
     };
-    let shown = passwords::file_for(&caller, &view.state, spec);
+    let shown = values::file_for(&caller, spec);
     if headers.get(header::ACCEPT).is_none_or(|kind| kind != YAML) {
         return Ok(Indexed(view.applied_index, shown).into_response());
     }
@@ -176,13 +177,13 @@ pub(super) async fn list_job_versions(
     PathParam(name): PathParam<JobName>,
     Params(query): Params<ListVersions>,
 ) -> Result<Indexed<Page<JobVersionRow>>, ProblemResponse> {
-    let redactor = passwords::redactor_for(&caller);
+    let redactor = values::redactor_for(&caller);
     let id = JobId { project: project(query.project.as_deref())?, name };
     let ask: page::PageRequest<u64> = page::parse_request(query.limit, query.cursor.as_deref())?;
     let view = context.view(query.consistency).await?;
     let known = view.state.job(&id).ok_or_else(|| Problem::not_found("job", &id))?;
     if query.show_passwords {
-        passwords::require_permission(&caller, &id)?;
+        values::require_permission(&caller, &id)?;
     }
     let rows =
         crate::query::jobs::versions::versions(&view.state, known, query.show_passwords, &redactor)
@@ -228,7 +229,7 @@ pub(super) async fn scale_job(
     });
     let applied = context.propose(&caller, key, command).await?.reply;
     let blocked = blocked_warning(&context, &job).await;
-    let mut reply = job_changed_reply(job, applied)?;
+    let mut reply = scaled_reply(job, applied)?;
     reply.warnings = warnings.unwrap_or_default();
     reply.warnings.extend(blocked);
     Ok(reply)
@@ -260,31 +261,12 @@ pub(super) async fn unpin_job(
 ) -> Result<axum::Json<JobChanged>, ProblemResponse> {
     let job = JobId { project: project(query.project.as_deref())?, name };
     let command = Command::from(ScalingChange { job: job.clone(), action: ScalingAction::Unpin });
-    Ok(job_changed_reply(job, context.propose(&caller, key, command).await?.reply)?)
+    Ok(scaled_reply(job, context.propose(&caller, key, command).await?.reply)?)
 }
 
-/// Stops a job, and with `purge` deletes it.
-#[utoipa::path(
-    delete, path = "/v1/jobs/{name}", tag = "jobs",
-    params(("name" = String, Path, description = "The job's name"), StopJob, WriteHeaders),
-    responses((status = 200, body = JobChanged)),
-)]
-pub(super) async fn stop_job(
-    State(context): State<Context>,
-    Extension(caller): Extension<Caller>,
-    PathParam(name): PathParam<JobName>,
-    Params(query): Params<StopJob>,
-    IdempotencyKey(key): IdempotencyKey,
-) -> Result<axum::Json<JobChanged>, ProblemResponse> {
-    let job = JobId { project: project(query.project.as_deref())?, name };
-    let command = Command::StopJob { job: job.clone(), purge: query.purge };
-    let withdrawn = if query.purge {
-        withdrawals::of_purge(&context, &caller, &job).await?
-    } else {
-        Vec::new()
-    };
-    let mut reply = job_changed_reply(job, context.propose(&caller, key, command).await?.reply)?;
-    reply.warnings = withdrawn;
+fn scaled_reply(job: JobId, reply: Reply) -> Result<axum::Json<JobChanged>, Problem> {
+    let mut reply = job_changed_reply(job, reply)?;
+    reply.follow.jobs.iter_mut().for_each(|one| one.goal = VersionGoal::Scaled);
     Ok(reply)
 }
 
@@ -296,8 +278,9 @@ pub(super) fn job_changed_reply(
     let Reply::Job { version, changed } = reply else {
         return Err(Problem::internal("unexpected reply from the state machine (bug)"));
     };
+    let follow = Follow::version(job.to_string(), version, VersionGoal::Up);
     let JobId { project, name } = job;
     let project = project.to_string();
     let job = name.to_string();
-    Ok(axum::Json(JobChanged { project, job, version, changed, warnings: Vec::new() }))
+    Ok(axum::Json(JobChanged { project, job, version, changed, warnings: Vec::new(), follow }))
 }

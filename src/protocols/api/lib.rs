@@ -93,6 +93,7 @@ const RESOURCES: &[Resources] = &[
     &[networks::ROUTES, volumes::in_progress::ROUTES],
     &[nodes::pools::ROUTES, proxies::ROUTES, jobs::rebalance::ROUTES, proxies::routes::ROUTES],
     &[deployments::releases::ROUTES, deployments::releases::UNDO_ROUTES],
+    &[deployments::progress::ROUTES, jobs::stops::ROUTES],
     runs::RESOURCES,
     &[
         configuration::secrets::ROUTES,

@@ -104,6 +104,9 @@ pub const NETWORK_NODES_MAX: usize = 16_384;
 
 // --- imports and tools for ZooKeeper ---
 
+/// `wait` of `POST /v1/progress`.
+pub const PROGRESS_WAIT_MAX_MS: u64 = 30_000;
+
 /// Znodes that one command deletes when an operator deletes a subtree. Internal.
 pub const ZK_REMOVED_TOGETHER_MAX: usize = 500;
 /// Rows of the upper part of a tree, by default. Internal.

@@ -19,7 +19,7 @@ use crate::http::routes::{Route, route};
 use crate::model::access::{MemberId, MemberRole};
 use crate::model::name::NodeName;
 use crate::model::time::Millis;
-use crate::query::access::passwords::redactor_for;
+use crate::query::access::values::redactor_for;
 use crate::query::nodes::node;
 use crate::state::Command;
 use crate::state::access::AccessChange;

@@ -4,7 +4,7 @@ use crate::control::{Caller, Context, Problem, blocking};
 use crate::cron::definition::ChronosDefinition;
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::name::{JobId, ProjectName};
-use crate::query::access::passwords;
+use crate::query::access::values;
 use crate::state::{Job, State};
 
 pub(super) const READ: Permission = Permission::new(Verb::Read, Kind::Job);
@@ -75,8 +75,8 @@ impl<'s> ChronosCatalog<'s> {
             .filter(|(id, job)| !job.purged && is_in_scope(id) && may(caller, READ, id));
         let jobs = visible.filter_map(|(id, job)| {
             let mut definition = ChronosDefinition::of(job.spec())?;
-            if !passwords::may_see(caller, id) {
-                let shown = passwords::hide(state, job.spec(), definition.0.into());
+            if !values::may_see(caller, id) {
+                let shown = values::hide(definition.0.into());
                 definition = ChronosDefinition(shown.as_object()?.clone());
             }
             Some(ChronosJob { id, job, definition })

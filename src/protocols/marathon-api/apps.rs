@@ -6,11 +6,11 @@ use serde_json::{Map, Value, json};
 use super::call::{MarathonCall, object, text};
 use super::catalog::{AppEntry, instances_of};
 use super::draft::{AppEdit, DeploymentDraft};
-use super::passwords::restore_hidden;
 use super::render::{Embed, JsonWriter};
 use super::reply::{MarathonError, MarathonResult, created, json, raw_json};
+use super::values::restore_hidden;
 use crate::model::mesos::marathon::DefinitionKind::App;
-use crate::query::access::passwords::{hidden_labels, may_see};
+use crate::query::access::values::{hidden_labels, may_see};
 
 pub(super) async fn list(call: MarathonCall) -> MarathonResult {
     call.read(|call, catalog| {
@@ -28,7 +28,7 @@ pub(super) async fn list(call: MarathonCall) -> MarathonResult {
             let is_selected = if may_see(catalog.caller, one.job_id) {
                 selector.matches(&spec.labels)
             } else {
-                selector.matches(&hidden_labels(spec, &spec.labels))
+                selector.matches(&hidden_labels(&spec.labels))
             };
             part.as_ref().is_none_or(|part| one.id.contains(part))
                 && is_selected

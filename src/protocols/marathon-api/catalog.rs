@@ -17,7 +17,7 @@ use crate::model::jobs::job::{JobKind, JobSpec};
 use crate::model::mesos::marathon::{Declaration, DefinitionKind, FormerVersion, Group};
 use crate::model::name::{JobId, ProjectName};
 use crate::model::time::Timestamp;
-use crate::query::access::passwords::{ReportRedactor, redactor_for};
+use crate::query::access::values::{ReportRedactor, redactor_for};
 use crate::query::mesos::apps::{AppIds, app_ids};
 use crate::state::{Job, JobVersion, State};
 use crate::view::encoding::time::Time;
@@ -79,7 +79,7 @@ impl<'s> AppCatalog<'s> {
 
     /// The definition of a version as the caller may see it.
     pub(super) fn shown(&self, version: &FormerVersion) -> Arc<Declaration> {
-        super::passwords::shown(self.state, self.caller, &version.spec, &version.declaration)
+        super::values::shown(self.caller, &version.spec, &version.declaration)
     }
 
     /// The id of a job.

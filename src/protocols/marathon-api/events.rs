@@ -20,7 +20,7 @@ use super::catalog::{AppCatalog, declared_as, instances_of, kind_of, task};
 use super::render::JsonWriter;
 use super::reply::MarathonResult;
 use super::scope::IdScope;
-use super::{passwords, plans};
+use super::{plans, values};
 use crate::consensus::View;
 use crate::control::StreamSlot;
 use crate::http::sse::KEEP_ALIVE_INTERVAL;
@@ -31,7 +31,7 @@ use crate::model::mesos::marathon::{
 use crate::model::name::{AllocId, JobId};
 use crate::model::reason::Reason;
 use crate::model::time::Timestamp;
-use crate::query::access::passwords::{ReportRedactor, may_see_event};
+use crate::query::access::values::redactor_for;
 use crate::state::mesos::marathon::PlanRecord;
 use crate::state::{
     AllocChange, DeploymentChange, Event, EventRecord, Job, JobChange, PlanEvent, State,
@@ -53,7 +53,6 @@ pub(super) async fn stream(call: MarathonCall) -> MarathonResult {
         ids: BTreeMap::new(),
         ended: BTreeSet::new(),
         tasks: BTreeMap::new(),
-        redactor: ReportRedactor::default(),
         at: call.context().consensus.state_time(),
         call,
         _slot,
@@ -92,7 +91,6 @@ struct MarathonEventReader {
     /// The jobs in `ids` whose termination was sent.
     ended: BTreeSet<JobId>,
     tasks: BTreeMap<AllocId, SentTaskState>,
-    redactor: ReportRedactor,
     /// The time of the event that is being translated.
     at: Timestamp,
     _slot: StreamSlot,
@@ -118,7 +116,6 @@ impl MarathonEventReader {
                 view = self.views.wait_for(|view| view.state.last_event() > seen) => view.ok()?.state.clone(),
             };
             self.records = state.events_after(seen).ok()?.into();
-            self.redactor = ReportRedactor::default();
             self.before = std::mem::replace(&mut self.state, state);
             if self.records.iter().any(|record| self.changes_own_ids(&record.event)) {
                 return None;
@@ -162,9 +159,7 @@ impl MarathonEventReader {
     /// The message of an event as the client may see it.
     fn sentence(&self, record: &EventRecord, reason: &Reason) -> String {
         let mut text = reason.sentence();
-        if !may_see_event(&self.call.caller, &record.event) {
-            self.redactor.hide_of_event(&self.state, record, &mut text);
-        }
+        redactor_for(&self.call.caller).hide_of_event(&record.event, &mut text);
         text
     }
 
@@ -216,7 +211,7 @@ impl MarathonEventReader {
     fn definition(&self, id: &str, former: &FormerVersion) -> Value {
         let id_of = |job: &JobId| self.ids.get(job).cloned();
         let declared = declared_as(id, &former.spec, &former.declaration, &id_of);
-        let declared = passwords::shown(&self.state, &self.call.caller, &former.spec, &declared);
+        let declared = values::shown(&self.call.caller, &former.spec, &declared);
         let mut out = JsonWriter::default();
         out.definition(id, &declared, instances_of(former.spec.kind));
         serde_json::from_slice(&out.0).unwrap_or_default()
@@ -475,7 +470,7 @@ impl MarathonEventReader {
         if is_app && failures > sent.failures {
             let declared = job.version(task.alloc.version).and_then(|known| {
                 let declared = known.marathon.as_ref()?;
-                Some(passwords::shown(&self.state, &self.call.caller, &known.spec, declared))
+                Some(values::shown(&self.call.caller, &known.spec, declared))
             });
             let declared =
                 declared.and_then(|known| serde_json::from_str::<Value>(&known.json).ok());

@@ -349,7 +349,7 @@ fn put_one(
             }
             let before = draft.catalog.any(&id).map(|known| known.form());
             let member =
-                super::passwords::restore_hidden(draft.catalog, &id, member, &mut draft.warnings);
+                super::values::restore_hidden(draft.catalog, &id, member, &mut draft.warnings);
             let member = with_dependencies_in(member, group);
             draft.edit(
                 &id,

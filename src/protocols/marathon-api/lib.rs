@@ -24,7 +24,7 @@ mod draft;
 mod events;
 mod groups;
 mod info;
-mod passwords;
+mod values;
 mod plans;
 mod pods;
 mod queue;

@@ -12,10 +12,10 @@ use super::apps::own_id;
 use super::call::MarathonCall;
 use super::catalog::{AppCatalog, AppEntry, instances_of};
 use super::draft::{AppEdit, DeploymentDraft};
-use super::passwords::{restore_hidden, shown};
 use super::render::{Embed, JsonWriter};
 use super::reply::{MarathonError, MarathonResult, created, json, raw_json};
 use super::tasks;
+use super::values::{restore_hidden, shown};
 use crate::model::access::Verb;
 use crate::model::jobs::job::JobKind;
 use crate::model::mesos::marathon::DefinitionKind::Pod;
@@ -150,10 +150,10 @@ pub(super) async fn put(call: MarathonCall, named: Option<String>) -> MarathonRe
         Ok((id, stays))
     };
     let ((id, stays), deployed) = call.write(put).await?;
-    let state = call.context().consensus.views().borrow().state.clone();
-    let changed = deployed.targets.first().map(|to| {
-        (shown(&state, &call.caller, &to.spec, &to.declaration), instances_of(to.spec.kind))
-    });
+    let changed = deployed
+        .targets
+        .first()
+        .map(|to| (shown(&call.caller, &to.spec, &to.declaration), instances_of(to.spec.kind)));
     let mut out = JsonWriter::default();
     if let Some((declaration, instances)) = changed.or(stays) {
         out.definition(&id, &declaration, instances);

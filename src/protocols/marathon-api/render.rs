@@ -48,7 +48,7 @@ impl JsonWriter {
 
     pub(super) fn task(&mut self, catalog: &AppCatalog<'_>, task: &MarathonTaskView<'_>) {
         let mut cause = task.cause().map(str::to_owned);
-        catalog.redactor.hide_of_alloc(catalog.state, task.alloc, &mut cause);
+        catalog.redactor.hide(&task.alloc.job, &mut cause);
         task.write(&mut self.0, cause.as_deref());
     }
 
@@ -126,7 +126,7 @@ impl JsonWriter {
                 let is_reported =
                     alloc.status != AllocStatus::Lost || !alloc.message.reports().is_empty();
                 if is_reported && let Value::String(message) = &mut last["message"] {
-                    catalog.redactor.hide_of_alloc(catalog.state, alloc, [message]);
+                    catalog.redactor.hide(&alloc.job, [message]);
                 }
                 self.field("lastTaskFailure", &last);
             }

@@ -88,8 +88,7 @@ fn task(framework: &str, state: &str, view: &MarathonTaskView<'_>) -> Value {
         None => view.app.trim_start_matches('/').rsplit('/').collect::<Vec<_>>().join("."),
     };
     let all = std::iter::once(&spec.labels).chain(spec.tasks.iter().map(|task| &task.labels));
-    let shown: Vec<_> =
-        all.map(|labels| crate::query::access::passwords::hidden_labels(spec, labels)).collect();
+    let shown: Vec<_> = all.map(crate::query::access::values::hidden_labels).collect();
     let labels = shown.iter().flat_map(|labels| labels.iter());
     let labels: BTreeMap<_, _> = labels.filter(|(key, _)| *key != LABEL_TASK_NAME).collect();
     let labels = labels.iter().map(|(key, value)| json!({ "key": key, "value": value }));

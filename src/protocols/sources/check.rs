@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
+use super::collisions;
 use super::identity::{self, WRITE_POLICY};
 use super::repository::CommitContents;
-use super::{collisions, networks};
 use crate::control::admission::schema::check_change;
 use crate::control::admission::{
     AdmittedJob, MissingSecret, admit_one, allow_existing, check_directories, check_jobs,
@@ -17,7 +17,6 @@ use crate::control::admission::{
 };
 use crate::control::{Caller, Context, Problem, UNCHECKED, work_queues};
 use crate::env::work::Cancellation;
-use crate::jobfile::passwords::Passwords;
 use crate::jobfile::sources::UNKNOWN_DOCUMENT;
 use crate::jobfile::writer;
 use crate::limits::{SOURCE_OWNED_MAX, SYNC_DETAILS_KEPT};
@@ -29,7 +28,7 @@ use crate::model::projects::policy::ScanVerdict;
 use crate::model::sources::source::{ItemKey, SyncProblem, SyncRecord, short_commit};
 use crate::model::time::Timestamp;
 use crate::planner::sources::{SyncChanges, changes};
-use crate::query::access::{diff, passwords};
+use crate::query::access::diff;
 use crate::query::jobs::job;
 use crate::query::proxies;
 use crate::query::runs::warnings;
@@ -275,9 +274,7 @@ impl CommitTrial {
             }
         }
         self.try_last_removals(contents);
-        if let Some((key, message)) = networks::first_change(before, &self.id, &self.plan.writes) {
-            self.plan.problems.push(contents.problem(key, message));
-        }
+        self.check_networks(before, contents);
         Ok(pending)
     }
 
@@ -517,13 +514,7 @@ impl CommitTrial {
                 return diff::changes(&old.map_or(json!({}), fields), &fields(new));
             };
             let stored = old.as_ref().and_then(job_of);
-            let of_commit = contents.wanted.iter().filter_map(|write| match &write.action {
-                WriteAction::Put(content) => job_of(content),
-                _ => None,
-            });
-            let mut hidden = Passwords::of(of_commit);
-            hidden.include(&passwords::of_job(before, stored.unwrap_or(&**spec)));
-            diff::of_jobs(stored, spec, Some(&hidden))
+            diff::of_jobs(stored, spec, false)
         };
         Some(SourceDiffRow {
             kind: key.into(),

@@ -26,7 +26,6 @@ mod controller;
 mod files;
 mod hook;
 mod identity;
-mod networks;
 mod poll;
 mod previews;
 mod read;

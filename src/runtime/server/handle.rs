@@ -67,13 +67,15 @@ pub(super) struct Inner {
     supervisor: Supervisor,
     topics: Broker,
     offers: OfferExchange,
+    proxies: crate::ProxyReports,
     pub(super) stop: CancellationToken,
 }
 
 /// Starts planning (while this server is the leader) and accepting agents, until `stop`. The caller
-/// adds the returned service to the gRPC server.
+/// adds the returned service to the gRPC server. Only a cluster without secrets may lack the `vault`.
 pub fn start(
     consensus: Consensus,
+    vault: Option<crate::secrets::vault::Vault>,
     config: Config,
     clock: SharedClock,
     metrics: Metrics,
@@ -100,12 +102,14 @@ pub fn start(
         fetched.clone(),
     );
     let (reports, reported) = mpsc::channel(HUB_QUEUE_MAX);
-    supervisor.spawn(HubController { hub: owner, events, reported });
+    supervisor.spawn(HubController { hub: owner, events, reported, vault });
     let offers = OfferExchange::default();
+    let proxies = crate::ProxyReports::default();
     let busy_at = watch::Sender::new(None);
     supervisor.spawn(PlanningLoop {
         busy_at: busy_at.subscribe(),
         offers: offers.clone(),
+        proxies: proxies.clone(),
         consensus: consensus.clone(),
         config,
         metrics: metrics.clone(),
@@ -131,6 +135,7 @@ pub fn start(
         node_sessions: parking_lot::Mutex::default(),
         supervisor,
         offers,
+        proxies,
         busy_at,
         stop,
     });
@@ -152,6 +157,11 @@ pub fn start(
 }
 
 impl ServerHandle {
+    /// The reports of proxies, by which the planners go.
+    pub fn proxies(&self) -> crate::ProxyReports {
+        self.inner.proxies.clone()
+    }
+
     /// Runs further controllers, until this module stops.
     pub fn supervisor(&self) -> &Supervisor {
         &self.inner.supervisor

@@ -54,7 +54,9 @@ pub use self::access::admission::AdmissionService;
 pub use self::agents::call::{AgentCall, AgentCallError, AgentInput, SessionOpener};
 pub use self::agents::expected_image::expected_image;
 pub use self::agents::images::look_up_image;
-pub use self::agents::passwords::{ReportRedactor, hide_reports, job_passwords};
+pub use self::agents::redactor::{
+    ReportRedactor, Visibility, known_inputs, values_of, values_of_alloc,
+};
 pub use self::agents::service::AgentService;
 pub use self::agents::sessions::{SessionChannels, SessionError};
 pub use self::agents::usage::{AgentUsage, NodeInfo};
@@ -71,7 +73,7 @@ pub use self::measurements::MetricsStore;
 pub use self::operation::OperationError;
 pub use self::outbox::parse_retry_after;
 pub use self::proxy::access_log::AccessLogStreams;
-pub use self::proxy::reach::ProxyReach;
+pub use self::proxy::reach::{ProxyReach, RouteVerdict};
 pub use self::proxy::reports::{ProxyReports, ProxyTracker};
 pub use self::proxy::service::ProxyService;
 pub use self::queries::{MetricsQueryError, MetricsReader};

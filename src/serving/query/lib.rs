@@ -16,6 +16,7 @@ use orch_state as state;
 use orch_view as view;
 
 pub mod access;
+pub mod admission;
 pub mod advice;
 pub mod allocations;
 pub mod backups;
@@ -27,6 +28,7 @@ pub mod mesos;
 pub mod monitoring;
 pub mod networks;
 pub mod nodes;
+pub mod progress;
 pub mod projects;
 pub mod proxies;
 pub mod runs;

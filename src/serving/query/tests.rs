@@ -6,14 +6,14 @@ use std::sync::Arc;
 use proptest::prelude::*;
 
 use crate::jobfile::{Format, read, writer};
-use crate::model::jobs::allocation::{AllocReport, AllocStatus, Health, TaskState};
+use crate::model::jobs::allocation::{AllocReport, AllocStatus, Allocation, Health, TaskState};
 use crate::model::jobs::job::JobSpec;
 use crate::model::name::{JobId, NodeName};
 use crate::model::nodes::node::{Node, NodeState};
 use crate::model::time::{Millis, Timestamp};
 use crate::model::values::resources::ResourceRequest;
 use crate::planner::{PlanInputs, PlanScope, plan};
-use crate::query::access::passwords::ReportRedactor;
+use crate::query::access::values::{ReportRedactor, Visibility};
 use crate::query::allocations::allocation;
 use crate::query::jobs::job;
 use crate::query::monitoring::event;
@@ -27,7 +27,8 @@ mod companions;
 mod exited;
 mod incidents;
 mod migrations;
-mod passwords;
+mod progress;
+mod values;
 mod scale_down;
 mod unused_data;
 mod writers;
@@ -70,13 +71,18 @@ impl Cluster {
     }
 
     fn report(&mut self, status: AllocStatus, health: Health, error: &str) {
-        self.report_to(true, status, health, error);
+        self.report_on(|_| true, status, health, error);
     }
 
-    /// Reports to a leader that hides passwords, or to one of release 0.4.0.
-    fn report_to(&mut self, hides: bool, status: AllocStatus, health: Health, error: &str) {
+    fn report_on(
+        &mut self,
+        chosen: impl Fn(&Allocation) -> bool,
+        status: AllocStatus,
+        health: Health,
+        error: &str,
+    ) {
         let mut reports: BTreeMap<NodeName, Vec<AllocReport>> = BTreeMap::new();
-        for alloc in self.state.allocs().filter(|alloc| !alloc.ended()) {
+        for alloc in self.state.allocs().filter(|alloc| !alloc.ended() && chosen(alloc)) {
             let spec = self.state.job(&alloc.job).expect("a job").spec_of(alloc.version).clone();
             let task = TaskState {
                 container_id: Some(format!("c{}", alloc.id.0)),
@@ -97,29 +103,29 @@ impl Cluster {
                 kind: None,
             });
         }
-        let redactor = ReportRedactor::default();
-        for (node, mut reports) in reports {
-            if hides {
-                reports.iter_mut().for_each(|report| redactor.redact(&self.state, report));
-            }
+        for (node, reports) in reports {
             let agent_id = self.state.node(&node).expect("a node").agent_id;
             self.apply(Command::ReportAllocs { node, agent_id, reports });
         }
     }
 
     fn word(&self, id: &JobId) -> String {
-        job::row(&self.state, self.now, id, self.state.job(id).expect("a job"), &Default::default())
+        job::row(&self.state, self.now, id, self.state.job(id).expect("a job"), &unredacted())
             .state
             .to_string()
     }
 
     fn rows(&self, id: &JobId) -> Vec<crate::view::jobs::allocation::AllocationRow> {
         let known = self.state.job(id).expect("a job");
-        let redactor = ReportRedactor::default();
+        let redactor = unredacted();
         let mut rows = allocation::RowBuilder::new(&self.state, &redactor);
         let entries = allocation::entries(&self.state, id, known, false);
         entries.iter().map(|entry| rows.row(entry).expect("a row")).collect()
     }
+}
+
+fn unredacted() -> ReportRedactor {
+    ReportRedactor::new(|_| Visibility::Values)
 }
 
 fn one(file: &str, format: Format) -> JobSpec {
@@ -136,7 +142,7 @@ fn a_row_follows_a_ready_service_into_trouble() {
     let web = cluster.submit(WEB);
     let seen = |cluster: &Cluster| {
         let known = cluster.state.job(&web).unwrap();
-        let row = job::row(&cluster.state, cluster.now, &web, known, &Default::default());
+        let row = job::row(&cluster.state, cluster.now, &web, known, &unredacted());
         (job::missing(&cluster.state, &web, known), row.healthy, row.failing, row.message)
     };
     assert_eq!(seen(&cluster).0, [0, 1]);
@@ -165,7 +171,7 @@ fn a_service_goes_from_pending_to_running_to_stopped() {
         cluster.now,
         &web,
         cluster.state.job(&web).unwrap(),
-        &Default::default(),
+        &unredacted(),
     );
     assert_eq!((row.desired, row.running, row.healthy, row.up_to_date), (2, 2, 2, 2));
     cluster.apply(Command::StopJob { job: web.clone(), purge: false });
@@ -185,8 +191,7 @@ fn an_update_shows_until_every_replica_is_new() {
     cluster.submit(&WEB.replace("nginx:1", "nginx:2"));
     assert_eq!(cluster.word(&web), "updating");
     let known = cluster.state.job(&web).unwrap();
-    let versions =
-        crate::jobs::versions::versions(&cluster.state, known, false, &Default::default());
+    let versions = crate::jobs::versions::versions(&cluster.state, known, false, &unredacted());
     assert_eq!(versions[0].version, 2);
     assert!(versions[0].current && !versions[1].current);
     assert_eq!(versions[0].changes.len(), 1);
@@ -206,7 +211,7 @@ fn a_service_that_fails_says_why_with_its_output() {
         cluster.now,
         &web,
         cluster.state.job(&web).unwrap(),
-        &Default::default(),
+        &unredacted(),
     );
     assert_eq!(status.failures.len(), 2);
     assert_eq!(status.failures[0].error, "no such file");
@@ -228,7 +233,7 @@ fn a_service_that_fails_says_why_with_its_output() {
         cluster.now,
         &web,
         cluster.state.job(&web).unwrap(),
-        &Default::default(),
+        &unredacted(),
     );
     assert_eq!(status.failures.len(), 2);
     assert_eq!(status.failures[0].error, "no such file");
@@ -260,7 +265,7 @@ fn some_replicas_up_and_some_failing_is_degraded() {
         cluster.now,
         &web,
         cluster.state.job(&web).unwrap(),
-        &Default::default(),
+        &unredacted(),
     );
     assert_eq!(status.failures[0].error, "gone");
 }
@@ -276,7 +281,7 @@ fn what_does_not_pass_its_checks_or_restarts_says_why() {
         cluster.now,
         &web,
         cluster.state.job(&web).unwrap(),
-        &Default::default(),
+        &unredacted(),
     );
     assert_eq!(status.row.state, JobState::Starting);
     assert!(status.row.message.contains("web.0: pull access denied"), "{}", status.row.message);
@@ -287,7 +292,7 @@ fn what_does_not_pass_its_checks_or_restarts_says_why() {
         cluster.now,
         &web,
         cluster.state.job(&web).unwrap(),
-        &Default::default(),
+        &unredacted(),
     );
     assert_eq!(status.row.state, JobState::Failed);
     assert_eq!((status.failures.len(), status.failures[0].task.as_str()), (2, ""));
@@ -297,7 +302,7 @@ fn what_does_not_pass_its_checks_or_restarts_says_why() {
         cluster.now,
         &web,
         cluster.state.job(&web).unwrap(),
-        &Default::default(),
+        &unredacted(),
     );
     assert_eq!((status.failures.len(), status.row.message.as_str()), (0, ""));
 }
@@ -337,7 +342,7 @@ fn what_fits_nowhere_has_rows_and_reasons() {
         cluster.now,
         &big,
         cluster.state.job(&big).unwrap(),
-        &Default::default(),
+        &unredacted(),
     );
     let unplaced = status.unplaced.expect("said why");
     assert!(unplaced.never_fits);
@@ -360,7 +365,7 @@ fn a_system_job_wants_a_replica_on_every_fitting_node() {
         cluster.now,
         &logs,
         cluster.state.job(&logs).unwrap(),
-        &Default::default(),
+        &unredacted(),
     );
     assert_eq!((row.desired, row.healthy, row.state.as_str()), (2, 2, "running"));
 }
@@ -383,7 +388,7 @@ fn a_batch_job_shows_how_it_ended() {
             cluster.now,
             &once,
             cluster.state.job(&once).unwrap(),
-            &Default::default(),
+            &unredacted(),
         );
         assert_eq!(shown.failures.len(), usize::from(word == "failed"));
     }
@@ -568,7 +573,7 @@ fn passwords_are_never_shown() {
     let spec = one(&file, Format::Yaml);
     assert!(!writer::redacted(&spec).to_string().contains("hush"));
     let other = one(&file.replace("hush", "quiet"), Format::Yaml);
-    let changes = crate::access::diff::of_jobs(Some(&spec), &other, None);
+    let changes = crate::access::diff::of_jobs(Some(&spec), &other, true);
     let fields: Vec<&str> = changes.iter().map(|change| change.field.as_str()).collect();
     assert_eq!(fields, ["tasks.web.config./key.secret", "tasks.web.registry.password"]);
     let shown = serde_json::to_string(&changes).unwrap();
@@ -610,10 +615,9 @@ fn a_ledger_of_release_0_2_0_does_not_show_the_webhook() {
     let change = RunChange::Told { run: run.clone(), text: format!("{url} answered 200") };
     cluster.apply(Command::ChangeRuns(Box::new(change)));
     let ledger = super::runs::run::ledger(
-        &cluster.state,
         cluster.state.runs().get(&run).unwrap(),
         String::new(),
-        true,
+        &unredacted(),
     );
     assert_eq!(ledger.entries.last().unwrap().text, "the webhook answered 200");
 }

@@ -182,7 +182,11 @@ async fn a_job_goes_back_to_a_version_or_is_restarted() {
 
     let key = [("idempotency-key", "back")];
     let back = api.send("POST", "/v1/jobs/web/rollback", &key, "").await.ok().value();
-    assert_eq!(back, json!({ "project": "default", "job": "web", "version": 3, "changed": true }));
+    let follow = json!({ "jobs": [{ "job": "web", "version": 3, "goal": "up" }] });
+    assert_eq!(
+        back,
+        json!({ "project": "default", "job": "web", "version": 3, "changed": true, "follow": follow })
+    );
     assert_eq!(api.send("POST", "/v1/jobs/web/rollback", &key, "").await.ok().value(), back);
     assert_eq!(api.get("/v1/jobs/web").await.ok().value()["spec"]["image"], "a:1");
     api.settle(|_| Some(ready())).await;

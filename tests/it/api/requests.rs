@@ -55,9 +55,10 @@ async fn a_job_from_submission_to_its_end() {
     assert!(alloc["notes"][0]["text"].as_str().unwrap().contains("placed on n1"));
 
     let scaled = api.json("PUT", "/v1/jobs/web/scale", json!({ "replicas": 3 })).await.ok();
+    let follow = json!({ "jobs": [{ "job": "web", "version": 2, "goal": "scaled" }] });
     assert_eq!(
         scaled.value(),
-        json!({ "project": "default", "job": "web", "version": 2, "changed": true })
+        json!({ "project": "default", "job": "web", "version": 2, "changed": true, "follow": follow })
     );
     let versions = api.get("/v1/jobs/web/versions").await.ok().value();
     assert_eq!(versions["items"][0]["change"], "scaled");

@@ -47,8 +47,8 @@ const PACKAGES: &[Package] = &[
     },
     Package {
         path: "query",
-        order: "access networks proxies servers volumes backups sources allocations images \
-            projects runs deployments mesos jobs nodes monitoring advice",
+        order: "access networks proxies servers volumes admission backups sources allocations \
+            images projects runs deployments mesos jobs progress nodes monitoring advice",
         shared: "jobs/job",
     },
     Package {
@@ -61,7 +61,7 @@ const PACKAGES: &[Package] = &[
     },
     Package {
         path: "jobfile",
-        order: "syntax passwords variables tasks topics jobs runs compose alerts policy \
+        order: "syntax values variables tasks topics jobs runs compose alerts policy \
             sources",
         shared: "syntax/reader jobs/job tasks/task",
     },

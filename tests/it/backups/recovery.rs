@@ -29,7 +29,7 @@ fn a_recovery_shows_its_plan_and_starts_the_job_with_its_data() {
     site.run("orch role put writer read:job write:job; orch role bind writer token:ann -p default")
         .ok();
     site.run(&format!("export {token}; ! orch volume recover db --yes")).ok().says(&["exec:job"]);
-    site.run("orch volume recover db < /dev/null").code(2).says(&["--yes"]);
+    site.run("orch volume recover db < /dev/null").code(4).says(&["--yes"]);
     site.run("test ! -e $V/data; orch volume recover db --yes").ok().says(&["is done"]);
     site.wait("orch exec db -- cat d/table | grep -x row");
     site.run("orch backup put b --exclude-volume data; orch backup run b")

@@ -31,7 +31,7 @@ fn a_rehearsal_calls_no_heartbeat_and_starts_no_schedule_until_it_is_resumed() {
     assert!(webhook.messages("/beat").is_empty());
     assert_eq!(drill.allocations("bill"), Ok(Vec::new()));
 
-    orch(&drill, "snapshot resume").code(2).says(&["heartbeats: beat", "gone for good", "--yes"]);
+    orch(&drill, "snapshot resume").code(4).says(&["heartbeats: beat", "gone for good", "--yes"]);
     orch(&drill, "snapshot resume --yes").ok().says(&["resumed", "beat"]);
     wait_for_text("Watchdog", || format!("{:?}", webhook.messages("/beat")));
     wait_for_text("succeeded", || orch(&drill, "status bill -o json").stdout);

@@ -63,7 +63,7 @@ fn an_application_is_planned_run_changed_and_stopped() {
     // The file beside it is merged; a service of a profile has not left, one that is gone has.
     write("compose.yaml", &FILE.replace("  once:", "  #once:"));
     write("compose.override.yaml", "services: { web: { environment: { A: b } } }\n");
-    cluster.orch(&["plan", &file]).ok().says(&["+ environment.A: b"]);
+    cluster.orch(&["plan", &file]).ok().says(&["+ environment.A: (hidden)"]);
     let run = cluster
         .orch(&["run", &file])
         .ok()
@@ -89,7 +89,8 @@ fn an_application_is_planned_run_changed_and_stopped() {
     write("failing.yaml", failing);
     let run = cluster.orch(&["run", &directory.join("failing.yaml").display().to_string()]);
     assert_eq!(run.code, 1, "{run}");
-    run.says(&["no table", "app failed: waiting for another job: migrate has failed"]);
+    let run = run.says(&["migrate | no table", "myshop/migrate failed", "not up: app, migrate"]);
+    assert!(!run.stderr.contains("app failed"), "{run}");
 }
 
 const FOUR_SERVICES: &str = "name: four

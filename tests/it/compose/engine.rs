@@ -103,7 +103,11 @@ fn one_service_is_built_and_a_failed_build_changes_nothing() {
 
     project.orch(&["project", "set", &project.name, "--max", "images=none"]).ok();
     let refused = project.orch(&["run", "--build", "--only", "app", "--if-version", "9"]);
-    refused.code(4).says(&["-app:latest stays pushed"]);
+    refused.code(4).says(&["built 1 image", "not at 9"]);
+    assert_eq!(
+        project.orch(&["image", "ls", "-p", &project.name, "-o", "json"]).ok().json(),
+        serde_json::json!([])
+    );
 }
 
 #[test]
@@ -125,7 +129,7 @@ volumes: { data: }
     project.orch(&["plan"]).ok().says(&["new value of internal: would stop a, b"]);
     project
         .orch(&["run", "--only", "a"])
-        .code(1)
+        .code(4)
         .says(&["outside this run", "nothing was changed"]);
     project.orch(&["run"]).ok();
     let joined = project.container("b")["NetworkSettings"]["Networks"].take();
@@ -144,7 +148,8 @@ volumes: { data: }
 
     let volume = "volumes: { data: { driver_opts: { type: tmpfs, device: tmpfs } } }";
     project.write("compose.override.yaml", &format!("{network}{volume}"));
-    project.orch(&["run"]).code(1).says(&["another value of driver_opts"]);
+    project.orch(&["run"]).code(4).says(&["may start empty"]);
+    project.orch(&["run", "--accept-empty"]).code(1).says(&["another value of driver_opts"]);
     wait_until("the old version with its data", LONG, || {
         let read = project.orch(&["exec", "a", "--", "cat", "/data/file"]);
         if read.stdout == "kept\n" { Ok(()) } else { Err(read.to_string()) }
@@ -190,7 +195,7 @@ fn ports_and_subpaths_reach_the_containers() {
     deploy: { replicas: 2, placement: { constraints: [node.role == manager] } }
 volumes: { data: }
 ");
-    project.orch(&["run"]).ok().says(&["published by proxies, and none runs"]);
+    project.orch(&["run"]).ok().says(&["no proxy runs for it"]);
     let proxy = project.cluster.proxy("p1", &[]).port(8082);
     for (address, expected) in [(own[0], "part\n"), (own[1], "part\n"), (proxy, "two\n")] {
         wait_until("the port to answer", LONG, || {

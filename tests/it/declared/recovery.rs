@@ -161,6 +161,9 @@ fn a_volume_that_has_moved_to_a_later_node_does_not_start_on_its_old_copy() {
     cluster
         .orch(&["volume", "ls", "-o", "json"])
         .says(&["volume v on n2 may have the newest data"]);
-    cluster.orch(&["volume", "rm", "v", "--node", "n2"]).code(4).says(&["orch volume use v"]);
+    cluster
+        .orch(&["volume", "rm", "v", "--node", "n2", "--yes"])
+        .code(4)
+        .says(&["orch volume use v"]);
     status_says(&cluster, "queue", "volume queue has returned on n2");
 }

@@ -120,7 +120,7 @@ fn advice_follows_from_history_and_is_applied_once() {
     assert!(near(&shop["total"]["cost"], 90.0) && near(&shop["cost_wasted"], 83.0), "{shop}");
     assert!(shop["memory_trend_percent"].as_f64() > Some(50.0), "{shop}");
 
-    orch("advise shop/web --apply").code(2).says(&["version 1 to 2", "--yes"]);
+    orch("advise shop/web --apply").code(4).says(&["version 1 to 2", "--yes"]);
     orch("advise --apply --yes").ok().says(&["shop/web is updating to version 2"]);
     orch("advise shop/web").ok().says(&["nothing to change"]);
     let stale =

@@ -33,9 +33,7 @@ fn they_wait_for_a_slow_start_an_update_and_a_reboot() {
     wait_for(&cluster, "db", "unhealthy");
     cluster.orch(&["status", "web"]).ok().says(&["db is not healthy yet"]);
     shell(&cluster, "db", "touch /data/up");
-    run(&cluster, &file)
-        .ok()
-        .says(&["db version 1 is up: 1 of 1 healthy", "web version 1 is up: 1 of 1 running"]);
+    run(&cluster, &file).ok().says(&["unchanged: web, db", "is live"]);
     assert_eq!(cluster.ps("db")[0]["restarts"], 0);
 
     let file = compose(&cluster, &text(2));
@@ -43,7 +41,7 @@ fn they_wait_for_a_slow_start_an_update_and_a_reboot() {
     run(&cluster, &file).ok().says(&["web version 2 is up"]);
     let [db, web] = ["db", "web"].map(|job| container(&cluster, job));
     assert!(web["Created"].as_str() > db["Created"].as_str());
-    run(&cluster, &file).ok().says(&["web version 2 is up"]);
+    run(&cluster, &file).ok().says(&["unchanged: web, db"]);
 
     cluster.stop("n1");
     let [db, web] = [&db, &web].map(|one| one["Id"].as_str().unwrap());

@@ -4,7 +4,7 @@ use base64::Engine as _;
 use serde_json::json;
 
 use super::{Marathon, each, server, sleeper};
-use crate::support::{Cluster, Http, LONG, SHORT, orch, wait_until};
+use crate::support::{Cluster, Http, SHORT, orch, wait_until};
 
 fn secure(more: &[&str]) -> (Cluster, Marathon) {
     let mut cluster = Cluster::empty();
@@ -86,7 +86,7 @@ fn a_token_comes_as_bearer_or_basic_and_has_its_role_and_project() {
     for path in ["/v2/apps", "/v2/apps/login", "/v2/groups"] {
         assert!(developer.http.get(path).text().contains("hush-2"), "{path}");
         let shown = viewer.http.get(path).text();
-        assert!(shown.contains("login (hidden)") && !shown.contains("hush"), "{shown}");
+        assert!(shown.contains(r#""cmd":"(hidden)""#) && !shown.contains("hush"), "{shown}");
     }
     assert_eq!(viewer.get("/v2/apps?cmd=hush")["apps"], json!([]));
     let hidden = viewer.get("/v2/apps/login")["app"].clone();
@@ -132,34 +132,6 @@ fn a_token_comes_as_bearer_or_basic_and_has_its_role_and_project() {
         "{}",
         refused.text()
     );
-}
-
-#[test]
-fn a_stored_failure_has_its_password_only_for_callers_that_may_write_the_job() {
-    let (mut cluster, nobody) = secure(&[]);
-    cluster.agent("n1", &["--runtime", "process"]);
-    let with =
-        |token: &str| Marathon { http: nobody.http.with_token(Some(token)), ..nobody.clone() };
-    let admin = with(&cluster.login("s1").unwrap().1);
-    let made = cluster.orch(&["token", "create", "v", "--role", "viewer", "-o", "json"]).ok();
-    let viewer = with(made.json()["secret"].as_str().unwrap());
-    let file = "job: typo\ncommand: [/no/hush-1]\nlabels: { marathon.id: /typo }\n\
-                restart: { attempts: 0 }\nreschedule: { attempts: 0 }\n";
-    cluster.submit(&format!("{file}replicas: 1\n"));
-    wait_until("the failure", LONG, || {
-        let rows = cluster.allocations("typo")?;
-        if rows.iter().any(|row| row["gave_up"] == true) {
-            Ok(())
-        } else {
-            Err(format!("{rows:?}"))
-        }
-    });
-    // Only now is it known as a password, so the stored text has it, as after an upgrade.
-    cluster.submit(&format!("{file}replicas: 0\nenvironment: {{ PW: hush-1 }}\n"));
-    for (client, program) in [(admin, "/no/hush-1"), (viewer, "/no/(hidden)")] {
-        let failure = client.app("/typo")["lastTaskFailure"]["message"].to_string();
-        assert!(failure.contains(program), "{failure}");
-    }
 }
 
 #[test]

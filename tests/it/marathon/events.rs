@@ -68,7 +68,7 @@ fn events_come_in_marathons_names_and_order() {
     has_in_order(&events, &["failed_health_check_event", "health_status_changed_event"]);
     assert_eq!(of_type(&events, "health_status_changed_event")[0]["alive"], false);
     let reason = of_type(&events, "unhealthy_instance_kill_event")[0]["reason"].to_string();
-    assert!(reason.contains("true (hidden); test") && !reason.contains("hush"), "{reason}");
+    assert!(reason.contains("(hidden) exited with code 1") && !reason.contains("hush"), "{reason}");
 
     marathon.delete("/v2/apps/shop/web").ok();
     let events = whole.through("deployment_success");

@@ -23,6 +23,7 @@ const BROKEN: &str = "job: web
 replicas: 1
 command: [sleep, '600']
 ports: { http: auto }
+readiness: { command: 'true' }
 resources: { cpu: 0.05, memory: 16Mi }
 ";
 /// Announces more than it sends.

@@ -14,6 +14,7 @@ mod protocols;
 mod reach;
 mod restart;
 mod rules;
+mod serving;
 mod shares;
 mod stopped_agent;
 

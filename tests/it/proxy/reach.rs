@@ -61,7 +61,7 @@ fn a_proxy_that_can_not_resolve_a_node_is_named_and_keeps_its_replicas() {
         let expose = EXPOSE.replace("web", name);
         cluster.job_file(&format!(
             "job: {name}\nreplicas: 1\ncommand: [sleep, '300']\nports: {{ http: auto }}\n\
-             {expose}\n{more}\n"
+             readiness: {{ command: 'true' }}\n{expose}\n{more}\n"
         ))
     };
     cluster.orch(&["run", &idle("only", "")]).ok().says(&unresolved);

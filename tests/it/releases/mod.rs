@@ -2,7 +2,9 @@
 //! under a client that must see no failed request. `processes` has stand-ins for the three parts,
 //! and `postgresql` real ones; both take the steps of `steps`.
 
+mod admission;
 mod client;
 mod postgresql;
 mod processes;
+mod round_trips;
 mod steps;

@@ -44,6 +44,6 @@ fn the_secrets_of_a_compose_file_become_those_of_its_project() {
     run().ok();
     printed(&cluster, "shop/web", "13", 1);
     std::fs::write(&value, "hush-333").unwrap();
-    run().ok().says(&["secret shop/db_pw written (version 2); restarting web"]);
+    run().ok().says(&["changes: secret shop/db_pw", "web version 2 is up"]);
     printed(&cluster, "shop/web", "15", 1);
 }

@@ -145,7 +145,7 @@ fn names_have_an_owner_in_the_cluster_and_in_the_engine() {
     let ports = "ports: { http: '18093:80' }";
     let volume = format!("volumes: ['{mark}-data:/d']");
     let own = format!(
-        "{volume}\n{ports}\nexpose: {{ http: {{ host: bank.example }} }}\nnetworks: [back]"
+        "{volume}\n{ports}\nreadiness: {{ command: 'true' }}\nexpose: {{ http: {{ host: bank.example }} }}\nnetworks: [back]"
     );
     cluster.run(&job("bank/ledger", "echo saved >/d/index.html; httpd -p 81 -h /d", &own));
 

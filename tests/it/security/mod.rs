@@ -26,6 +26,7 @@ mod teams;
 mod tokens;
 mod topics;
 mod trust;
+mod values;
 mod verbs;
 mod web;
 

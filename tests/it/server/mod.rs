@@ -107,7 +107,7 @@ async fn member(number: usize, join: Vec<String>, config: Config) -> Member {
         Consensus::open(consensus_config, env, metrics.clone()).await.unwrap();
     let stop = CancellationToken::new();
     let (handle, agents) =
-        orch::server::start(consensus.clone(), config, clock, metrics.clone(), stop.clone());
+        orch::server::start(consensus.clone(), None, config, clock, metrics.clone(), stop.clone());
     let port = tonic::transport::Server::builder()
         .add_routes(services)
         .add_service(agents)

@@ -23,7 +23,7 @@ fn all_kinds_of_files_are_applied_in_order_and_a_mistake_changes_nothing() {
     let first = shop.git.commit("Open the shop", &files);
     let url = &shop.git.url;
     shop.orch(&format!(
-        "source put shop --git {url} --ref main --path envs/prod --every 1m --prune"
+        "source put shop --git {url} --ref main --path envs/prod --every 1m --prune --until-applied"
     ))
     .ok();
     let status = shop.wait("shop", "synced", &first);

@@ -22,7 +22,7 @@ fn drift_is_shown_and_undone_unless_suspended_or_manual() {
     shop.orch(&format!("run --detach {file}")).ok().says(&["belongs to source shop"]);
     let second = shop.commit_web(0, "two");
     assert_eq!(shop.push("suspended")["items"][1]["changed_by"], caller);
-    shop.orch("source diff shop").says(&["hotfix", "echo two", caller]);
+    shop.orch("source diff shop").says(&["command: changed", caller]);
     shop.assert_release("hotfix");
     shop.orch("source resume shop").ok();
     shop.wait("shop", "synced", &second);
@@ -33,7 +33,7 @@ fn drift_is_shown_and_undone_unless_suspended_or_manual() {
     shop.commit_web(0, "three");
     shop.push("out_of_sync");
     assert_eq!(shop.job("web")["state"], "stopped");
-    shop.orch("source sync shop").ok();
+    shop.orch("source sync shop --until-applied").ok();
     shop.assert_release("three");
 }
 

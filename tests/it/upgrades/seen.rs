@@ -15,8 +15,8 @@ pub fn everything(http: &Http) -> Value {
     for job in &jobs {
         let project = job["project"].as_str().unwrap_or("default");
         let name = job["job"].as_str().unwrap();
-        for part in ["spec", "versions"] {
-            let path = format!("/v1/jobs/{name}/{part}?project={project}&consistency=stale");
+        for (part, more) in [("spec", ""), ("versions", "&show_passwords=true")] {
+            let path = format!("/v1/jobs/{name}/{part}?project={project}&consistency=stale{more}");
             let reply = http.get(&path);
             // A Mesos framework has no job file.
             if reply.status != 409 {

@@ -42,13 +42,13 @@ fn a_move_whose_job_cannot_start_is_undone_and_a_copy_can_be_chosen() {
     let viewer = shell.token("viewer --role viewer --project default");
     shell.run(&format!("{viewer} orch volume use data --node n2")).code(4).says(&["write:job"]);
     shell.run("orch volume use data --node n2 --dry-run").ok().says(&["would restart on n2: db"]);
-    shell.run("orch volume use data --node n2").ok().says(&[
+    shell.run("orch volume use data --node n2 --yes").ok().says(&[
         "the data from before the move",
         "volume data on n1: ",
         "may lack newer writes",
     ]);
     has_starts("n1 n2");
-    shell.run("orch volume use data --node n1").ok();
+    shell.run("orch volume use data --node n1 --yes").ok();
     has_starts("n1 n1 n1");
 
     submit("placement: { require: ['node.name == n1'] }");

@@ -1,4 +1,4 @@
-//! No command leaves the data of a job unused without a warning.
+//! No command leaves the data of a job unused without consent.
 
 use crate::support::Cluster;
 use crate::support::shell::Shell;
@@ -9,7 +9,7 @@ pub(super) fn answering(answer: &str, command: &str) -> String {
 }
 
 #[test]
-fn a_terminal_is_asked_and_a_script_is_warned_before_a_job_loses_its_volume() {
+fn a_terminal_is_asked_and_a_script_is_refused_before_a_job_loses_its_volume() {
     let mut cluster = Cluster::empty();
     cluster.set_secure(true);
     cluster.server("s1", &[]);
@@ -32,10 +32,10 @@ fn a_terminal_is_asked_and_a_script_is_warned_before_a_job_loses_its_volume() {
     let warning = "volume old on n1 has data, but is replaced by volume new, which starts empty";
     shell.run(&answering("no", "orch run dump.yaml")).code(4).says(&[warning, "not confirmed"]);
     shell.run("orch plan dump.yaml").ok().says(&["version 1 to 2", warning, "volume new is new"]);
-    shell.run("orch run dump.yaml").ok().says(&[warning]);
+    shell.run("orch run dump.yaml --accept-empty").ok().says(&[warning]);
     shell.run("orch status dump").ok().says(&[warning, "orch volume rm old"]);
     shell.run("orch volume rm old --runtime docker").code(3);
-    shell.run("orch volume rm old --runtime process").ok();
+    shell.run("orch volume rm old --runtime process --yes").ok();
     let status = shell.run("orch status dump -o json").ok();
     assert!(!status.stdout.contains(warning), "{status}");
 
@@ -50,7 +50,11 @@ fn a_terminal_is_asked_and_a_script_is_warned_before_a_job_loses_its_volume() {
     shell.run("orch stop dump").ok();
     shell.run("orch plan copy.yaml").ok().says(&[renamed]);
     shell.run(&answering("no", "orch run copy.yaml")).code(4).says(&[renamed]);
-    shell.run("orch run copy.yaml").ok().says(&[renamed]);
+    shell.run("orch run copy.yaml --accept-empty").ok().says(&[renamed]);
     shell.run("orch run dump.yaml").ok();
-    shell.run("orch volume rm new").ok().says(&["warning: dump mounts volume new in its runs"]);
+    shell.run("orch volume rm new").code(4).says(&["--yes"]);
+    shell
+        .run("orch volume rm new --yes")
+        .ok()
+        .says(&["warning: dump mounts volume new in its runs"]);
 }

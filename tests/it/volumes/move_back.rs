@@ -89,7 +89,7 @@ fn an_outdated_copy_stays_whole_until_the_switch_of_a_move_back() {
         let choose = "orch volume use db-data --node n1";
         shell.run(choose).code(4).says(&["--finish-move", "--cancel-move"]);
         shell.run(&format!("{choose} {flag} --dry-run; [ -e {lost}/seal ]")).ok();
-        shell.run(&format!("{choose} {flag}; [ ! -e {lost} ]")).ok();
+        shell.run(&format!("{choose} {flag} --yes; [ ! -e {lost} ]")).ok();
         assert_eq!(shell.run(&format!("cat {one}/db-data/rows")).ok().stdout, rows);
     }
 }

@@ -112,7 +112,7 @@ fn postgresql_keeps_its_rows_or_waits() {
     has_rows("pg", "n2", 6);
 
     // A host is installed again.
-    shell.run("orch volume rm data --node n1").ok();
+    shell.run("orch volume rm data --node n1 --yes").ok();
     cluster.wipe("n2");
     for id in docker_at(Some(&sockets[1]), &["ps", "--all", "--quiet"]).unwrap().lines() {
         docker_at(Some(&sockets[1]), &["rm", "--force", id]).unwrap();
@@ -133,7 +133,7 @@ fn postgresql_keeps_its_rows_or_waits() {
     cluster.wait_for_node("n2", "lost");
     shell.run("orch node remove n2").ok().says(&["n2 had the only copy of volume data"]);
     waits("was on n2, which was removed");
-    shell.run("orch volume rm data").code(4).says(&["pg waits for the data"]);
+    shell.run("orch volume rm data --yes").code(4).says(&["pg waits for the data"]);
     shell.run("orch volume reset data").ok();
     shell.wait(&format!(
         "{} | grep -x 0",
@@ -211,7 +211,7 @@ fn the_volumes_of_processes_are_listed_saved_restored_and_checked() {
     let mounted = SmallDisk::mount(format!("{volumes}/orch-copy-1.notes/share").as_ref(), "1m");
     shell.run("! orch volume rm orch-copy-1.notes").ok().says(&["share; unmount it first"]);
     drop(mounted);
-    shell.run("orch volume rm orch-copy-1.notes; orch restart notes").ok();
+    shell.run("orch volume rm orch-copy-1.notes --yes; orch restart notes").ok();
     starts(0, 2);
     starts(1, 1);
     shell.run("orch stop notes --purge --wait").ok();

@@ -378,7 +378,7 @@ fn a_cut_over_believes_only_what_it_has_seen() {
         (!open(&endpoint)).then_some(()).ok_or_else(|| "it is open".to_owned())
     });
     let abort = |more: &[&str]| cluster.orch(&[&["zk", "migrate", "abort", "move"], more].concat());
-    abort(&[]).code(2).says(&["deletes", "--yes"]);
+    abort(&[]).code(4).says(&["deletes", "--yes"]);
     assert_eq!(status(&cluster)["phase"], "rolled_back");
     abort(&["--yes"]).ok().says(&["stays closed"]);
     assert_eq!(status(&cluster)["keeps_closed"], true);
@@ -388,7 +388,7 @@ fn a_cut_over_believes_only_what_it_has_seen() {
     assert_eq!(status(&cluster)["keeps_closed"], true);
     assert!(!open(&endpoint));
     let abort = |more: &[&str]| cluster.orch(&[&["zk", "migrate", "abort", "move"], more].concat());
-    abort(&["--open"]).code(2).says(&["opens the ZooKeeper endpoint", "loses its session"]);
+    abort(&["--open"]).code(4).says(&["opens the ZooKeeper endpoint", "loses its session"]);
     assert!(!open(&endpoint));
     abort(&["--open", "--yes"]).ok();
     wait_until("the endpoint to open", LONG, || {

@@ -1,6 +1,6 @@
 /** What can be done to jobs, projects and nodes, each with its command. */
 import { type Schemas, get, send } from './api';
-import type { Action } from './ask.svelte';
+import type { Action, Field } from './ask.svelte';
 import { count, jobName } from './words';
 
 type Job = { project: string; job: string };
@@ -42,6 +42,14 @@ export function restart(of: Job): Action {
   };
 }
 
+/** The consent that the server asks for if a job would get an empty volume. */
+export const ACCEPT_EMPTY: Field = {
+  name: 'empty',
+  label: 'Start even with an empty volume in place of one with data',
+  value: '',
+  kind: 'check',
+};
+
 export function rollback(of: Job, version?: number): Action {
   const name = jobName(of);
   const to = version === undefined ? 'the last healthy version' : `version ${version}`;
@@ -50,7 +58,9 @@ export function rollback(of: Job, version?: number): Action {
     confirm: 'Roll back',
     text: `Replaces all replicas with ${to}. Data in volumes is not rolled back.`,
     needs: 'control:job',
-    command: () => `orch rollback ${name}${version === undefined ? '' : ` --to ${version}`}`,
+    fields: [ACCEPT_EMPTY],
+    command: ({ empty }) =>
+      `orch rollback ${name}${version === undefined ? '' : ` --to ${version}`}${empty ? ' --accept-empty' : ''}`,
     dryRunsAtOnce: true,
     dryRun: async () => {
       const target = (await versions(of)).find((row) =>
@@ -61,8 +71,11 @@ export function rollback(of: Job, version?: number): Action {
         ...(target?.rollback_warnings ?? []).map((warning) => `Warning: ${warning}`),
       ];
     },
-    run: async () => {
-      const done = await change('POST', of, 'rollback', { version });
+    run: async ({ empty }) => {
+      const done = await change('POST', of, 'rollback', {
+        version,
+        accept_empty: empty ? true : undefined,
+      });
       return `${name} rolls back as version ${done.version}`;
     },
   };

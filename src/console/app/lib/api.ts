@@ -22,6 +22,7 @@ export class Refused extends Error {
     readonly code: string,
     detail: string,
     readonly problems: Schemas['FieldProblem'][] = [],
+    readonly reason?: string | null,
   ) {
     super(detail);
   }
@@ -70,7 +71,7 @@ export async function send(method: string, path: string, sent: Sent = {}): Promi
     const problem = JSON.parse(text) as Schemas['ProblemDetails'] & { error?: string };
     // The Prometheus API has `error`.
     const detail = problem.error ?? problem.detail;
-    throw new Refused(response.status, problem.code, detail, problem.problems);
+    throw new Refused(response.status, problem.code, detail, problem.problems, problem.reason_code);
   } catch (error) {
     if (error instanceof Refused) throw error;
     throw new Refused(response.status, 'unknown', text || response.statusText);

@@ -1,4 +1,5 @@
 /** Releases in words, and their undo. */
+import { ACCEPT_EMPTY } from './actions';
 import { type Schemas, send } from './api';
 import type { Action, Values } from './ask.svelte';
 import { flags, jobName } from './words';
@@ -59,7 +60,10 @@ function undoLines(plan: Schemas['UndoReply']): string[] {
 export function undo({ project, number }: Release): Action {
   const excepted = ({ except = '' }: Values) => except.split(/[\s,]+/).filter(Boolean);
   const post = async (values: Values, dry_run: boolean) => {
-    const sent = { query: { project }, json: { except: excepted(values), dry_run } };
+    const sent = {
+      query: { project },
+      json: { except: excepted(values), dry_run, accept_empty: values.empty ? true : undefined },
+    };
     const reply = await send('POST', `/v1/releases/${number}/undo`, sent);
     return (await reply.json()) as Schemas['UndoReply'];
   };
@@ -69,12 +73,16 @@ export function undo({ project, number }: Release): Action {
     text: 'Returns the jobs that this release has changed, as a new release. Data and secrets stay as they are, and no migration runs.',
     needs: 'control:job',
     danger: true,
-    fields: [{ name: 'except', label: 'Jobs to leave as they are', value: '', hint: 'none' }],
+    fields: [
+      { name: 'except', label: 'Jobs to leave as they are', value: '', hint: 'none' },
+      ACCEPT_EMPTY,
+    ],
     command: (values) =>
       `orch release undo ${number}${flags({ project })}` +
       excepted(values)
         .map((except) => flags({ except }))
-        .join(''),
+        .join('') +
+      (values.empty ? ' --accept-empty' : ''),
     dryRunsAtOnce: true,
     dryRun: async (values) => undoLines(await post(values, true)),
     run: async (values) => {

@@ -2533,6 +2533,75 @@ export interface components {
             size: number;
         };
         /**
+         * @description What to wait for after a write. Responses to writes have it as `follow`; send it as the body of
+         *     `POST /v1/progress`. Several can be merged by joining their lists.
+         */
+        Follow: {
+            /**
+             * @description The versions that are to be up.
+             * @default []
+             */
+            jobs: components["schemas"]["FollowedVersion"][];
+            /**
+             * @description The releases that are to end, with their removals and their automatic undo.
+             * @default []
+             */
+            releases: components["schemas"]["FollowedRelease"][];
+            /**
+             * @description The jobs that are to stop.
+             * @default []
+             */
+            stops: components["schemas"]["FollowedStop"][];
+            /** @default null */
+            sync: components["schemas"]["FollowedSync"] | null;
+        };
+        /** @description A [release](/ui/manual/terms#words) to wait for. */
+        FollowedRelease: {
+            /**
+             * Format: int64
+             * @description The release's number.
+             */
+            number: number;
+            /** @description The release's project. */
+            project: string;
+        };
+        /** @description A job whose replicas are to stop. */
+        FollowedStop: {
+            /** @description The job, as `PROJECT/JOB`, or as `JOB` for the project `default`. */
+            job: string;
+            /** @description The nodes on which the job had replicas at its stop. A deleted job no longer names them. */
+            nodes?: string[];
+            /** @description Whether the job has to be deleted too. */
+            purge?: boolean;
+        };
+        /** @description A sync of a source to wait for. */
+        FollowedSync: {
+            /**
+             * Format: int64
+             * @description After a change of the source's settings, its `last_sync` at that time. Without it, the sync
+             *     or rollback that was requested last is waited for.
+             */
+            after?: number | null;
+            /** @description The source's project. */
+            project: string;
+            /** @description The source's name. */
+            source: string;
+            /** @description Whether the wait ends once the commit is applied, before its jobs are up. */
+            until_applied?: boolean;
+        };
+        /** @description A version of a job to wait for. */
+        FollowedVersion: {
+            /** @description What ends the wait. */
+            goal?: components["schemas"]["VersionGoal"];
+            /** @description The job, as `PROJECT/JOB`, or as `JOB` for the project `default`. */
+            job: string;
+            /**
+             * Format: int64
+             * @description The version. Later ones with the same definition, as after scaling, continue it.
+             */
+            version: number;
+        };
+        /**
          * @description What was last known of a former [copy](/ui/manual/terms#words) of a volume, in a response. A
          *     former copy has been moved away or lost.
          */
@@ -2957,6 +3026,8 @@ export interface components {
         JobChanged: {
             /** @description Whether anything changed. */
             changed: boolean;
+            /** @description What to send to `POST /v1/progress`, to wait for the outcome. */
+            follow?: components["schemas"]["Follow"];
             /** @description The job's name in its project. */
             job: string;
             /** @description The owning project. */
@@ -3012,6 +3083,11 @@ export interface components {
             project: string;
             /** @description Allocations that would be stopped. */
             stops: components["schemas"]["PlannedStop"][];
+            /**
+             * @description The jobs that have to stop before the submission, since a network in which they run has new
+             *     settings. Only the first job of a plan has this list.
+             */
+            stops_first?: string[];
             /** @description The job's type: `service`, `batch`, `system` or `workflow`. */
             type: string;
             unplaced?: components["schemas"]["Unplaced"] | null;
@@ -3027,6 +3103,33 @@ export interface components {
             version_then: number;
             /** @description Warnings, for example that no node fits the job. */
             warnings: string[];
+        };
+        /** @description The verdict on one job. */
+        JobProgress: {
+            /** @description The replicas that have failed. */
+            failures?: components["schemas"]["Failure"][];
+            /** @description Whether the outcome is `failed` only because of another job, which has failed itself. */
+            is_consequence?: boolean;
+            /** @description The job, as `PROJECT/JOB`, or as `JOB` for the project `default`. */
+            job: string;
+            /** @description The same in words, which may have several lines. */
+            message: string;
+            /** @description The commands that an operator can run next. */
+            next?: string[];
+            /** @description Where the job stands. */
+            outcome: components["schemas"]["WaitOutcome"];
+            /** @description Whether the version's logs explain a failure, since `failures` has none of its output. */
+            see_logs?: boolean;
+            unplaced?: components["schemas"]["Unplaced"] | null;
+            /** @description The URLs at which proxies serve a job that is up. */
+            urls?: string[];
+            /**
+             * Format: int64
+             * @description The version that was asked for; 0 for a stop.
+             */
+            version: number;
+            /** @description Problems that don't change the outcome. */
+            warnings?: string[];
         };
         /** @description The summary of a job, as the list of jobs returns it. */
         JobRow: {
@@ -7046,6 +7149,26 @@ export interface components {
             /** @description The version that the server runs. */
             version: string;
         };
+        /** @description The verdict on what a client follows after a write. */
+        Progress: {
+            /**
+             * @description The versions that were asked for, followed by those of the releases and of the sync, and by
+             *     the jobs that restart after them.
+             */
+            jobs: components["schemas"]["JobProgress"][];
+            /** @description Remarks for the user, for example on a job that is not waited for. */
+            notes?: string[];
+            /**
+             * @description `waiting` as long as any part may get further without an operator; then the worst outcome of
+             *     the parts.
+             */
+            outcome: components["schemas"]["WaitOutcome"];
+            /** @description The releases. */
+            releases?: components["schemas"]["ReleaseProgress"][];
+            /** @description The jobs that are to stop. */
+            stops?: components["schemas"]["JobProgress"][];
+            sync?: components["schemas"]["SyncProgress"] | null;
+        };
         /** @description The response to a request to compare the resource usage and costs of projects. */
         ProjectComparison: {
             /** @description The currency of the costs, for example `EUR`. */
@@ -8174,11 +8297,23 @@ export interface components {
             /** @description The jobs that would be stopped. */
             removals: components["schemas"]["PlannedRemoval"][];
         };
+        /** @description The verdict on a [release](/ui/manual/terms#words). */
+        ReleaseProgress: {
+            /** @description Where the release stands, with its jobs, its removals and its automatic undo. */
+            outcome: components["schemas"]["WaitOutcome"];
+            /** @description The release itself. */
+            release: components["schemas"]["ReleaseRow"];
+            undo?: components["schemas"]["ReleaseRow"] | null;
+            /** @description The verdicts on the jobs of that undo. */
+            undo_jobs?: components["schemas"]["JobProgress"][];
+        };
         /**
          * @description A request for a release: several jobs that are submitted together, and can be tracked and undone
          *     as one unit. A release can also stop jobs that are no longer needed.
          */
         ReleaseRequest: {
+            /** @description Accepts that a job starts without the data that it has now, for example on an empty volume. */
+            accept_empty?: boolean;
             /**
              * @description Whether the cluster automatically undoes the whole [release](/ui/manual/terms#words) if one
              *     of the release's jobs fails.
@@ -8193,6 +8328,13 @@ export interface components {
              *     exactly one job. It can't be combined with `removes` or `atomic`.
              */
             if_version?: number | null;
+            /**
+             * @description By project, images whose layers were uploaded. Their names are set first, unless the jobs are
+             *     refused.
+             */
+            images?: {
+                [key: string]: components["schemas"]["ImagePush"][];
+            };
             /**
              * @description Whether to check the container registries for newer images under the same names and tags. If
              *     a job's image has changed, the job's replicas are replaced.
@@ -8213,6 +8355,13 @@ export interface components {
              *     `JOB` for the project `default`.
              */
             removes?: string[];
+            /**
+             * @description Secrets to write first, unless the jobs are refused. Each key is `PROJECT/NAME`, or `NAME` for
+             *     the project `default`; the values are in base64.
+             */
+            secrets?: {
+                [key: string]: string;
+            };
         };
         /**
          * @description A response that describes a [release](/ui/manual/terms#words), with the current state of its
@@ -8535,6 +8684,8 @@ export interface components {
         };
         /** @description A request to roll a job back to an earlier version. */
         RollbackRequest: {
+            /** @description Accepts that a job starts without the data that it has now, for example on an empty volume. */
+            accept_empty?: boolean;
             /**
              * Format: int64
              * @description The version to roll back to [default: the last healthy version that differs from the current
@@ -9644,6 +9795,20 @@ export interface components {
          * @enum {string}
          */
         StepRowState: "pending" | "queued" | "running" | "retrying" | "waiting" | "succeeded" | "failed" | "skipped" | "cancelled";
+        /** @description The response to a request to stop several jobs. */
+        StopReply: {
+            /** @description What to send to `POST /v1/progress`, to wait for the outcome. */
+            follow?: components["schemas"]["Follow"];
+            /** @description The jobs, in the order in which they were stopped. */
+            jobs: components["schemas"]["JobChanged"][];
+        };
+        /** @description A request to stop several jobs. */
+        StopRequest: {
+            /** @description The jobs, each as `PROJECT/JOB`, or as `JOB` for the project `default`. */
+            jobs: string[];
+            /** @description Whether each job is deleted with its history when its replicas have stopped. */
+            purge?: boolean;
+        };
         /**
          * @description The response to a submission of job files. Jobs of a project that are submitted together form a
          *     numbered release, which can be undone as a whole. If the request also names jobs to remove, the
@@ -9651,6 +9816,10 @@ export interface components {
          *     example because the jobs together are too large, it submits the jobs one by one.
          */
         SubmitReply: {
+            /** @description What to send to `POST /v1/progress`, to wait for the outcome. */
+            follow?: components["schemas"]["Follow"];
+            /** @description The names of the pushed images that the request has set. */
+            images?: components["schemas"]["PushedImageView"][];
             /** @description The jobs, one per document of the job file, in order. */
             jobs: components["schemas"]["SubmittedJob"][];
             /**
@@ -9666,6 +9835,11 @@ export interface components {
              */
             releases?: components["schemas"]["SubmittedRelease"][];
             /**
+             * @description The secrets that the request has changed, each as `PROJECT/NAME`, or as `NAME` for the
+             *     project `default`.
+             */
+            secrets?: string[];
+            /**
              * @description The jobs that the request asked to remove, and that the server has already stopped. This
              *     list is filled only if the submission created no release. If there is a release, the jobs
              *     are stopped later, as part of the release.
@@ -9676,6 +9850,11 @@ export interface components {
         SubmittedJob: {
             /** @description Whether the submission changed or created the job, and so made a new version of the job. */
             changed: boolean;
+            /**
+             * @description The fields in which the new version differs from the one before, with their values hidden.
+             *     Empty for a new job, and for a caller that may not read the job.
+             */
+            changes?: components["schemas"]["FieldChange"][];
             /**
              * @description The image names that now refer to a different image than before, for example because a tag
              *     points to a newer image. Each entry has the old and the new value.
@@ -9691,6 +9870,8 @@ export interface components {
             new_volumes?: string[];
             /** @description The owning project. */
             project: string;
+            /** @description Whether it is unchanged, but restarts for a job that it depends on, or for a secret. */
+            restarted?: boolean;
             /**
              * Format: int64
              * @description The job's current version.
@@ -9811,6 +9992,24 @@ export interface components {
         SuspendSource: {
             /** @description The suspension's duration [default: until the source is resumed]. */
             for?: string | null;
+        };
+        /** @description The verdict on the sync of a source, without that on its jobs. */
+        SyncProgress: {
+            /** @description The same in words. */
+            message: string;
+            /** @description Whether a sync with `accept_empty` would solve all of them. */
+            needs_consent?: boolean;
+            /** @description The command that an operator can run next; may be empty. */
+            next?: string;
+            /**
+             * Format: int64
+             * @description The sync's number in the history of the source, if the write has caused one.
+             */
+            number?: number | null;
+            /** @description Where the sync stands, with the batch jobs and runs of its commit. */
+            outcome: components["schemas"]["WaitOutcome"];
+            /** @description Why the commit is refused. */
+            problems?: components["schemas"]["SourceProblem"][];
         };
         /** @description One [sync](/ui/manual/terms#words) of a [source](/ui/manual/terms#words), in a response. */
         SyncRow: {
@@ -10299,6 +10498,8 @@ export interface components {
          *     the undo has changed, or would change in a dry run.
          */
         UndoReply: {
+            /** @description What to send to `POST /v1/progress`, to wait for the outcome. */
+            follow?: components["schemas"]["Follow"];
             /** @description A text to show to the user, as a reminder that an undo does not restore data or secrets. */
             note: string;
             /** @description The owning project. */
@@ -10333,6 +10534,11 @@ export interface components {
          *     stopped return to their earlier definitions. The jobs that it added are stopped.
          */
         UndoRequest: {
+            /**
+             * @description Accepts that a job starts without the data that it has now, for example on an empty volume.
+             * @default false
+             */
+            accept_empty: boolean;
             /**
              * @description Whether to only return what would change.
              * @default false
@@ -10566,6 +10772,14 @@ export interface components {
             /** @description The deployment's status. */
             status: components["schemas"]["DeploymentState"];
         };
+        /**
+         * @description What ends the wait for a version. `up`: it is up, or needs an operator; the jobs that restart
+         *     after it are waited for too. `submitted`: the same, but a job that it depends on may have yet to
+         *     be submitted. `scaled`: it has its number of replicas, also after a failed deployment.
+         *     `deployed`: its deployment has ended, also one that needs a promotion.
+         * @enum {string}
+         */
+        VersionGoal: "up" | "submitted" | "scaled" | "deployed";
         /**
          * @description The name of a [live view](/ui/manual/terms#words).
          * @enum {string}
@@ -10837,6 +11051,13 @@ export interface components {
          * @enum {string}
          */
         VolumeWorkKind: "move" | "backup" | "restore" | "upload" | "removal" | "recovery";
+        /**
+         * @description Where a write, or a part of it, stands. `needs_promotion`: an operator has to continue a
+         *     deployment. `up` also stands for a batch job that has completed, and for a job that has stopped
+         *     as it was asked to.
+         * @enum {string}
+         */
+        WaitOutcome: "up" | "needs_promotion" | "failed" | "waiting";
         /** @description A job whose replicas wait for a node, in the status of a project. */
         WaitingJob: {
             /** @description The job's name in the project. */

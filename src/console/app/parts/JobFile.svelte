@@ -19,23 +19,20 @@
   let refusal = $state('');
   let plan = $state.raw<Schemas['PlanReply']>();
   let works = $state(false);
+  /** Undefined until the server has asked for that consent. */
+  let acceptsEmpty = $state<boolean>();
 
   // A plan holds for one project, and its variables.
   $effect(() => {
     void [project, variables];
-    plan = undefined;
+    forgetPlan();
   });
 
   onMount(() => {
     let ended = false;
     void import('../heavy/editor').then((heavy) => {
       if (ended) return;
-      editor = heavy.editor(
-        box,
-        text,
-        () => (plan = undefined),
-        () => void (plan ? run() : look()),
-      );
+      editor = heavy.editor(box, text, forgetPlan, () => void (plan ? run() : look()));
       editor.focus();
     });
     return () => {
@@ -44,6 +41,9 @@
     };
   });
 
+  function forgetPlan(): void {
+    [plan, acceptsEmpty] = [undefined, undefined];
+  }
   async function ask<T>(path: string): Promise<T | undefined> {
     works = true;
     try {
@@ -52,13 +52,17 @@
         text: editor?.text() ?? text,
         variables: variables.trim() ? variables : undefined,
       };
-      const sent = { json: { files: [file] }, query: { project } };
+      const sent = {
+        json: { files: [file], accept_empty: acceptsEmpty || undefined },
+        query: { project },
+      };
       const reply = (await (await send('POST', path, sent)).json()) as T;
       [refusal, problems] = ['', []];
       return reply;
     } catch (error) {
       refusal = message(error);
       problems = error instanceof Refused ? error.problems : [];
+      if (error instanceof Refused && error.reason === 'empty_volume') acceptsEmpty = false;
       return undefined;
     } finally {
       editor?.mark(problems);
@@ -102,6 +106,9 @@
             </li>
           {/each}
         </ul>
+      {/if}
+      {#if acceptsEmpty !== undefined}
+        <label><input type="checkbox" bind:checked={acceptsEmpty} /> Start without the data</label>
       {/if}
     </div>
   {/if}

@@ -7,7 +7,6 @@ mod canonical;
 pub(crate) mod defaults;
 pub(crate) mod merge;
 
-use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -16,11 +15,10 @@ use super::{ComposeFile, build};
 use crate::limits::{
     COMPOSE_EXTENDS_MAX, COMPOSE_FILES_MAX, JOB_FILE_DOCUMENTS_MAX, JOB_FILE_VALUES_MAX,
 };
-use crate::passwords::{has_dollar_in_password, is_password};
 use crate::syntax::reader::Diagnostics;
 use crate::syntax::tree::{Entry, Node, Position, Value};
 use crate::syntax::yaml;
-use crate::variables::env_file::{Dialect, parse};
+use crate::variables::env_file::{Dialect, has_bare_dollar, parse};
 use crate::variables::loader::warn_of_unset_in;
 use crate::variables::missing::{self, FilledText};
 
@@ -53,15 +51,13 @@ pub(super) struct ComposeLoader<'r> {
     extended: BTreeMap<String, Rc<Node>>,
     /// The warnings so far about variables that are not set.
     unset: BTreeSet<String>,
-    /// The variables with a password's name that were used, with their values.
-    pub(super) passwords: RefCell<BTreeSet<(String, String)>>,
     /// The files of variables that entries of `include` have used, and those that any file has named
     /// for a secret, even if a later one overrides that.
     pub(super) env_files: BTreeSet<String>,
 }
 
 impl<'r> ComposeLoader<'r> {
-    pub(super) fn new(report: &'r mut Diagnostics, dot_env: BTreeMap<String, String>) -> Self {
+    pub(super) fn new(report: &'r mut Diagnostics) -> Self {
         Self {
             report,
             files: Vec::new(),
@@ -71,10 +67,6 @@ impl<'r> ComposeLoader<'r> {
             extended: BTreeMap::new(),
             unset: BTreeSet::new(),
             env_files: BTreeSet::new(),
-            // Other lines of `.env` can have used them.
-            passwords: RefCell::new(
-                dot_env.into_iter().filter(|(name, value)| is_password(name, value)).collect(),
-            ),
         }
     }
 
@@ -196,11 +188,7 @@ impl<'r> ComposeLoader<'r> {
     fn variable(&self, name: &str, scope: &FileScope) -> Option<String> {
         let machine = self.report.loader.as_ref();
         let value = machine.and_then(|machine| machine.variable(name));
-        let value = value.or_else(|| scope.variables.get(name).cloned())?;
-        if is_password(name, &value) {
-            self.passwords.borrow_mut().insert((name.to_owned(), value.clone()));
-        }
-        Some(value)
+        value.or_else(|| scope.variables.get(name).cloned())
     }
 
     fn fill(&mut self, node: &mut Node, field: &str, scope: &FileScope) {
@@ -213,10 +201,7 @@ impl<'r> ComposeLoader<'r> {
             }
             Value::Text(text) if text.contains('$') => {
                 let mut unset = Vec::new();
-                // The name after such a dollar sign is probably the rest of the password.
-                let is_literal = !text.starts_with('$')
-                    && !text.contains("${")
-                    && has_dollar_in_password(field, text);
+                let is_bare = has_bare_dollar(text);
                 let look_up = |name: &str| {
                     let text = self.variable(name, scope)?;
                     let is_incomplete = self.report.missing.is_incomplete(name, &text);
@@ -237,9 +222,12 @@ impl<'r> ComposeLoader<'r> {
                     Err(why) => self.report.add(node.at, field, why),
                 }
                 for name in unset {
-                    if is_literal {
+                    // Every viewer reads the warnings of a source.
+                    let is_source =
+                        self.report.loader.as_ref().is_some_and(|it| it.is_repository());
+                    if is_bare && (is_source || name.contains(char::is_lowercase)) {
                         self.warn_once(format!(
-                            "a password in {field} refers to a variable that is not set; an empty \
+                            "a value in {field} refers to a variable that is not set; an empty \
                              text is used; to keep a $, write $$"
                         ));
                     } else {

@@ -4,7 +4,7 @@
 //! each service as a job file in that tree, which is read like any other, so that a problem has its
 //! position in the user's own file. `keys` lists how each key is supported. Start at [`read`].
 //!
-//! May use `syntax`, `passwords`, `variables` and `tasks`.
+//! May use `syntax`, `values`, `variables` and `tasks`.
 
 mod application;
 mod build;
@@ -25,7 +25,6 @@ mod spread;
 mod storage;
 #[cfg(test)]
 mod tests;
-mod visible_passwords;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -111,18 +110,16 @@ pub fn read(
     let own_project = project::own(&given, &file_loader, &report.budget);
     let dot_env_name = file_loader.name_of(".env");
     file_loader.set("COMPOSE_PROJECT_NAME", &named);
-    let dot_env = file_loader.variables.clone();
     report.loader = Some(Box::new(file_loader));
     report.is_interpolated = true;
     if let Some((message, kind)) = problem {
         report.add_as(kind, Position::default(), &dot_env_name, message);
     }
-    let mut loader = load::ComposeLoader::new(&mut report, dot_env);
+    let mut loader = load::ComposeLoader::new(&mut report);
     let tree = loader.load(given);
-    let load::ComposeLoader { files, passwords, env_files, .. } = loader;
+    let load::ComposeLoader { files, env_files, .. } = loader;
     let found =
         tree.and_then(|tree| application::application(tree, named, env_files, choice, &mut report));
-    found.iter().for_each(|found| visible_passwords::warn(found, &passwords.borrow(), &report));
     for (i, file) in (0..).zip(&files) {
         report.explain_spaces(i, &file.text);
     }

@@ -2,16 +2,19 @@
 //! file or a variable of the server: what needs the user's directory is refused.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::load::normalize_path;
 use super::network::is_external;
 use super::{Application, ComposeFile, ComposeOptions, selection};
 use crate::limits::JOB_FILE_PROBLEMS_MAX;
+use crate::model::name::JobId;
 use crate::model::values::problem::Problem;
 use crate::syntax::reader::Diagnostics;
 use crate::syntax::tree::{Node, Value};
 use crate::variables::loader::FileLoader;
+use crate::variables::missing::MissingValues;
 
 const RELATIVE: &str = "is a relative path, but a server does not have your directory; use a named \
                         volume, configs with content, or orch run";
@@ -19,6 +22,7 @@ const RELATIVE: &str = "is a relative path, but a server does not have your dire
 struct PastedLoader {
     dot_env: Option<String>,
     warnings: Rc<RefCell<Vec<String>>>,
+    missing: Rc<RefCell<BTreeMap<JobId, MissingValues>>>,
 }
 
 impl FileLoader for PastedLoader {
@@ -45,23 +49,37 @@ impl FileLoader for PastedLoader {
         }
     }
 
+    fn report_missing(&self, job: JobId, missing: MissingValues) {
+        self.missing.borrow_mut().insert(job, missing);
+    }
+
     fn is_pasted(&self) -> bool {
         true
     }
+}
+
+/// A translated file.
+#[derive(Debug)]
+pub struct PastedFile {
+    pub application: Application,
+    /// What its jobs lack, since a variable is not set.
+    pub missing: BTreeMap<JobId, MissingValues>,
 }
 
 /// Reads a file with the text of its `.env`, if it has one. Warnings are the first of its notes.
 ///
 /// # Errors
 /// All problems.
-pub fn read(file: ComposeFile, dot_env: Option<String>) -> Result<Application, Vec<Problem>> {
+pub fn read(file: ComposeFile, dot_env: Option<String>) -> Result<PastedFile, Vec<Problem>> {
     let warnings = Rc::new(RefCell::new(Vec::new()));
-    let loader = PastedLoader { dot_env, warnings: Rc::clone(&warnings) };
+    let missing = Rc::default();
+    let loader =
+        PastedLoader { dot_env, warnings: Rc::clone(&warnings), missing: Rc::clone(&missing) };
     let found = super::read(vec![file], Box::new(loader), &ComposeOptions::default());
     let mut application = found.map_err(|error| error.problems)?;
     application.notes.truncate(JOB_FILE_PROBLEMS_MAX);
     application.notes = [warnings.take(), application.notes].concat();
-    Ok(application)
+    Ok(PastedFile { application, missing: missing.take() })
 }
 
 /// Reports what only `orch run` can do, if the file is pasted; none if reading can't continue.

@@ -200,7 +200,7 @@ fn validate_file(
         item.invalid_as_written(report, message);
         return None;
     }
-    let is_hidden = file.content == crate::passwords::HIDDEN;
+    let is_hidden = file.content == crate::values::HIDDEN;
     if file.base64 && !is_hidden && STANDARD.decode(&file.content).is_err() {
         item.invalid_as_written(report, "is not valid Base64");
         return None;

@@ -1,6 +1,6 @@
 //! Reads the keys of a task. Start at `task`.
 //!
-//! May use `syntax` and `passwords`.
+//! May use `syntax` and `values`.
 
 mod container;
 mod fetch;

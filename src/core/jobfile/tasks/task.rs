@@ -13,7 +13,6 @@ use crate::model::jobs::job::{
 use crate::model::name::TaskName;
 use crate::model::time::Millis;
 use crate::model::values::expression::text::{TextPart, has_expression, pieces};
-use crate::passwords::without_value;
 use crate::syntax::reader::{Diagnostics, Fields, Item, MisplacedKeys, report_unknown_value};
 use crate::syntax::tree::Value;
 use crate::tasks::validate::{
@@ -23,6 +22,7 @@ use crate::tasks::{
     container, fetch, health, networks, observability, options, ports, resources, secrets,
     templates, volumes,
 };
+use crate::values::without_value;
 use crate::variables::loader;
 
 /// Keys for containers only, besides options.

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::passwords::has_dollar_in_password;
 use crate::syntax::reader::DiagnosticKind;
 use crate::variables::budget::ExpansionBudget;
 use crate::variables::missing::{self, FilledText};
@@ -10,12 +9,18 @@ use crate::variables::missing::{self, FilledText};
 /// A variable with its value.
 pub(crate) type Entry = (String, String);
 
+/// Whether a text has a dollar sign that may be meant as it is. What follows it is then a part of
+/// the value, and must not be printed as the name of a variable.
+pub(crate) fn has_bare_dollar(text: &str) -> bool {
+    !text.starts_with('$') && !text.contains("${")
+}
+
 /// A reference to a variable without a value.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum UnsetVariable {
     Named(String),
-    /// Its name may be the rest of a password, so this is the variable that has the reference.
-    InPassword(String),
+    /// Its name may be the rest of a value, so this is the variable that has the reference.
+    InValue(String),
     /// A variable of the file that lacks a part because of one, with what is left of its value.
     Incomplete(String, String),
     /// A line with only this key, which is left out.
@@ -121,8 +126,8 @@ pub(super) fn parse_after(
         let mut fill = |written: &str| {
             let mut names = Vec::new();
             let filled = missing::fill(budget, written, &known, &mut names);
-            if !names.is_empty() && has_dollar_in_password(&key, written) {
-                unset.push(UnsetVariable::InPassword(key.clone()));
+            if !names.is_empty() && has_bare_dollar(written) {
+                unset.push(UnsetVariable::InValue(key.clone()));
             } else {
                 unset.extend(names.into_iter().map(UnsetVariable::Named));
             }
@@ -190,7 +195,7 @@ fn key(text: &str) -> Result<&str, String> {
     let exported = text.strip_prefix("export").filter(|rest| rest.starts_with([' ', '\t']));
     let key = exported.unwrap_or(text).trim();
     if key.is_empty() || key.contains(|c: char| !c.is_ascii_graphic()) {
-        let name = crate::passwords::without_value(key);
+        let name = crate::values::without_value(key);
         Err(format!("{name:?} is not a valid variable name; use KEY=VALUE"))
     } else {
         Ok(key)

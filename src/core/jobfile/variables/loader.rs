@@ -6,10 +6,10 @@ use crate::keys;
 use crate::limits::{ENV_FILES_MAX, MAP_ENTRIES_MAX};
 use crate::model::name::JobId;
 use crate::model::values::text::decode;
-use crate::passwords::HIDDEN;
 use crate::syntax::reader::{DiagnosticKind, Diagnostics, Item};
 use crate::syntax::tree::Value;
 use crate::tasks::task::{MapKind, entry};
+use crate::values::HIDDEN;
 use crate::variables::budget::ExpansionBudget;
 use crate::variables::env_file::{Dialect, UnsetVariable, parse, parse_after, parse_raw};
 use crate::variables::missing::MissingValues;
@@ -174,7 +174,7 @@ pub(crate) fn warn_of_unset_in(loader: &dyn FileLoader, path: &str, unset: &[Uns
         let name = match variable {
             UnsetVariable::Named(name) => name,
             UnsetVariable::Incomplete(..) | UnsetVariable::Omitted(_) => continue,
-            UnsetVariable::InPassword(name) => {
+            UnsetVariable::InValue(name) => {
                 loader.warn(format!(
                     "{path}: {name} refers to a variable that is not set; an empty text is used; to \
                      keep a $, put the value in single quotes, or write $$"

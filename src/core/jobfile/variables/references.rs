@@ -3,7 +3,6 @@
 
 use crate::model::jobs::container::COMPOSE_SERVICE_LABEL;
 use crate::model::jobs::job::{JobSpec, Probe, TaskRuntime, TaskSpec};
-use crate::passwords::{Passwords, is_password_flag, is_password_name};
 use crate::syntax::reader::Diagnostics;
 use crate::syntax::tree::{Node, Position, Value};
 use crate::variables::template::{TemplatePart, VariableRef, pieces};
@@ -59,29 +58,24 @@ fn truncate(written: &str) -> String {
 
 /// A reference or escape that is passed on unchanged although the job's author expects it to be
 /// replaced.
-fn find_unexpanded(text: &str, reader: TextConsumer) -> Option<String> {
+fn find_unexpanded(text: &str, reader: TextConsumer) -> Option<&'static str> {
     if reader == TextConsumer::Interpreter || !text.contains('$') {
         return None;
     }
     let pieces = pieces(text);
     // In a shell, `$$` alone is its process ID.
-    let escaped = pieces.windows(2).find_map(|pair| match pair {
+    let is_escaped = pieces.windows(2).any(|pair| match pair {
         [TemplatePart::Dollar, TemplatePart::Text(next)] => {
-            let begins = |c: char| c.is_ascii_alphabetic() || "_{".contains(c);
-            let end = next
-                .find([' ', '"', '\'', '/', ':', ',', ';', ')', '|', '&'])
-                .unwrap_or(next.len());
-            let named = next.starts_with(begins);
-            (named || (reader == TextConsumer::Program && !next.starts_with(char::is_whitespace)))
-                .then(|| format!("$${}", &next[..end]))
+            next.starts_with(|c: char| c.is_ascii_alphabetic() || "_{".contains(c))
+                || (reader == TextConsumer::Program && !next.starts_with(char::is_whitespace))
         }
-        _ => None,
+        _ => false,
     });
-    match escaped {
-        Some(escaped) => Some(format!("{}; write a single $", truncate(&escaped))),
-        None if reader == TextConsumer::Shell => None,
-        None => find_reference(text).map(|name| format!("{name}; write the value")),
+    if is_escaped {
+        return Some("$$; write a single $");
     }
+    (reader != TextConsumer::Shell && find_reference(text).is_some())
+        .then_some("a variable; write its value")
 }
 
 /// The consumer of each word of a command line.
@@ -98,6 +92,23 @@ fn word_consumers(words: &[&String]) -> Vec<TextConsumer> {
         }
     }
     readers
+}
+
+/// Only for the refusal below, where a wrong answer reveals nothing. Other variables may have
+/// `${NAME}` on purpose, for a program that fills it in.
+fn is_password_name(name: &str) -> bool {
+    let name = name.to_ascii_uppercase();
+    let last = name.rsplit(|letter: char| !letter.is_ascii_alphabetic()).find(|it| !it.is_empty());
+    let endings = ["PASSWORD", "PASSWD", "PASS", "PWD", "PW", "SECRET", "TOKEN", "KEY"];
+    last.is_some_and(|word| endings.iter().any(|ending| word.ends_with(ending)))
+        || ["PASSWORD", "SECRET_KEY", "CREDENTIAL"].iter().any(|word| name.contains(word))
+}
+
+fn is_password_flag(word: &str) -> bool {
+    word.starts_with('-')
+        && !word.starts_with("--no-")
+        && !word.contains('=')
+        && is_password_name(word)
 }
 
 /// Refuses each password that is the text `${NAME}`, which everybody can guess.
@@ -166,9 +177,8 @@ fn position_of(text: &str, node: &Node) -> Option<Position> {
 }
 
 /// Warnings about references that a job passes on as they are: the values of its tasks, except for
-/// what a shell in the task replaces. `passwords`: those of other jobs and versions that it may have.
-pub fn warnings(job: &JobSpec, mut passwords: Passwords) -> Vec<String> {
-    passwords.include(&Passwords::of([job]));
+/// what a shell in the task replaces.
+pub fn warnings(job: &JobSpec) -> Vec<String> {
     let mut found = Vec::new();
     for task in &job.tasks {
         let path = match job.tasks.len() {
@@ -177,12 +187,7 @@ pub fn warnings(job: &JobSpec, mut passwords: Passwords) -> Vec<String> {
         };
         let mut add = |field: &str, text: &str, reader: TextConsumer| {
             let Some(what) = find_unexpanded(text, reader) else { return };
-            let is_header = field.starts_with("healthcheck.headers.") && !text.contains("${");
-            if is_header || passwords.may_follow_dollar(text) {
-                found.push(format!("{path}{field} has $$ or a variable; write the value"));
-            } else {
-                found.push(format!("{path}{field} has {what}"));
-            }
+            found.push(format!("{path}{field} has {what}"));
         };
         texts(task, &mut add);
     }
@@ -235,34 +240,24 @@ mod tests {
     fn warned(text: &str) -> Vec<String> {
         let file = format!("job: a\nimage: b:1\n{text}\n");
         let jobs = read(&file, Format::Yaml).unwrap_or_else(|wrong| panic!("{text}: {wrong:?}"));
-        warnings(&jobs[0], Passwords::default())
+        warnings(&jobs[0])
     }
 
     #[test]
     fn what_nothing_fills_in_is_reported() {
         for (text, expected) in [
             (
-                "environment: { A: '${ADMIN_PASSWORD:-admin}' }",
-                "environment.A has ${ADMIN_PASSWORD",
+                "environment: { A: '${ADMIN:-hush}' }",
+                "environment.A has a variable; write its value (",
             ),
-            ("environment: { A: $DB_PASSWORD }", "environment.A has $DB_PASSWORD; write the value"),
-            ("environment: [ 'URL=http://${HOST}/' ]", "environment.URL has ${HOST}"),
-            ("command: [redis-server, --requirepass, $REDIS_PASSWORD]", "command has $REDIS_"),
-            (
-                "command: [sh, -c, 'redis-server --requirepass $$REDIS_PASSWORD']",
-                "command has $$REDIS_PASSWORD; write a single $",
-            ),
-            ("entrypoint: [sh, -c]\ncommand: [ 'echo $${A}' ]", "command has $${A}"),
-            (
-                "command: [sh, -c, 'echo $$HOME; exec sleep 9']",
-                "command has $$HOME; write a single $",
-            ),
-            ("labels: { r: 'https://$${1}' }", "labels.r has $${1}; write a single $"),
-            ("labels: { r: 'me:$$apr1$$x' }", "labels.r has $$apr1; write a single $"),
-            ("environment: { PW: 'pa$$w0rd' }", "environment.PW has $$ or a variable;"),
-            ("command: [db, --password, 'a$HUSH']", "command has $$ or a variable;"),
-            ("labels: { db: 'x://a:b$$c@d' }", "labels.db has $$ or a variable;"),
-            ("healthcheck: { command: [check, '${PORT}'] }", "healthcheck has ${PORT}"),
+            ("environment: { A: $DB_PASSWORD }", "environment.A has a variable"),
+            ("environment: [ 'URL=http://${HOST}/' ]", "environment.URL has a variable"),
+            ("command: [db, --password, 'a$HUSH']", "command has a variable"),
+            ("command: [sh, -c, 'echo $$HOME; sleep 9']", "command has $$; write a single $ ("),
+            ("entrypoint: [sh, -c]\ncommand: [ 'echo $${A}' ]", "command has $$;"),
+            ("labels: { r: 'me:$$apr1$$x' }", "labels.r has $$;"),
+            ("environment: { PW: 'pa$$w0rd' }", "environment.PW has $$;"),
+            ("healthcheck: { command: [check, '${PORT}'] }", "healthcheck has a variable"),
         ] {
             let found = warned(text);
             assert!(found.len() == 1 && found[0].starts_with(expected), "{text}: {found:?}");

@@ -220,6 +220,20 @@ impl JobSpec {
         if runs_on && !self.tasks.iter().any(checked) { Millis::from_secs(1) } else { Millis(0) }
     }
 
+    /// The ports of a task that get a TCP check since they have a route, and the task has no check of
+    /// its own. Marathon runs an app without checks whether it listens or not.
+    pub fn unchecked_routes<'t>(&self, task: &'t TaskSpec) -> Vec<&'t PortSpec> {
+        if task.checks().next().is_some()
+            || self.labels.contains_key(crate::mesos::marathon::LABEL_ID)
+        {
+            return Vec::new();
+        }
+        let is_routed = |port: &&PortSpec| {
+            port.protocol == Protocol::Tcp && self.expose.contains_key(&port.name)
+        };
+        task.ports.iter().filter(is_routed).collect()
+    }
+
     /// The ID of the job.
     pub fn id(&self) -> JobId {
         JobId { project: self.project.clone(), name: self.name.clone() }

@@ -121,9 +121,15 @@ pub struct ProxyStatus {
     /// The ID of the proxy's host, which an agent beside it has too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host_id: Option<String>,
-    /// The jobs with a port of which the proxy has ejected all replicas.
+    /// The jobs with a port of which the proxy has ejected all replicas, or has never reached one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failing: Vec<JobId>,
+    /// The replicas to which the proxy has never been able to connect, unlike to others of their job.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unreached: Vec<crate::name::AllocId>,
+    /// The jobs with an `auth.forward` whose address the proxy refuses to call.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub refused_auth: Vec<JobId>,
     /// The jobs with a replica whose node's host name the proxy can't resolve, each with that name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unresolved: Vec<(JobId, String)>,

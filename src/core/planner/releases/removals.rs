@@ -17,7 +17,6 @@ use crate::model::values::work::WorkMeter;
 use crate::model::volumes::writers::{CopyDirectory, WriterPolicy};
 use crate::replicas::system_nodes;
 use crate::scheduler::{Fleet, NodeRefusal, NodeRefusals, PlacementRequest, PreparedNodes};
-use crate::state::deployments::releases::ReleasedJobStatus;
 use crate::state::{Job, State};
 
 /// The `leaving` jobs that have to stop now, each with the cause.
@@ -32,7 +31,7 @@ pub fn due_removals(
     if remaining.is_empty() {
         return BTreeMap::new();
     }
-    if successors.iter().all(|id| state.job_progress(id) == ReleasedJobStatus::Up) {
+    if successors.iter().all(|id| state.is_up(id)) {
         return remaining.iter().map(|(id, _)| ((*id).clone(), RemovalCause::Replaced)).collect();
     }
     let known = successors.iter().filter_map(|id| Some((id, &**state.job(id)?)));

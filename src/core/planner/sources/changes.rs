@@ -15,7 +15,6 @@ use crate::model::name::SourceId;
 use crate::model::projects::privileges::host_privileges;
 use crate::model::runs::workflow::JobStep;
 use crate::model::sources::source::{CommitInputs, ItemKey};
-use crate::state::deployments::releases::ReleasedJobStatus;
 use crate::state::sources::{ItemContent, ItemWrite, Source, WriteAction};
 use crate::state::{Job, State};
 
@@ -189,7 +188,7 @@ fn leave_action(
         ItemContent::Job(spec) => {
             let job = services.get(key)?;
             let was_up = job.stable.is_some()
-                || state.job_progress(&spec.id()) == ReleasedJobStatus::Up
+                || state.is_up(&spec.id())
                 || state.live_of(&spec.id()).any(|alloc| alloc.available());
             // The commit could give it what it waits for.
             return Some(WriteAction::Leave((!was_up).then_some(RemovalCause::NeverUp)));

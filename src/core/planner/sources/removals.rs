@@ -9,7 +9,7 @@ use crate::model::sources::source::{ItemKey, OwnedItem};
 use crate::model::time::{Millis, Timestamp};
 use crate::releases::due_removals;
 use crate::state::State;
-use crate::state::deployments::releases::ReleasedJobStatus;
+use crate::state::deployments::verdict::Verdict;
 use crate::state::sources::{ItemWrite, Source, WriteAction};
 
 /// After this time, a removal that still waits is worth an alert, even if nothing has failed.
@@ -29,13 +29,11 @@ fn job_readiness(state: &State, id: &JobId, item: &OwnedItem) -> CommitProgress 
         // A batch job has expired, and its item has the result.
         return CommitProgress::Done;
     }
-    match state.job_progress(id) {
-        ReleasedJobStatus::Up => CommitProgress::Done,
-        ReleasedJobStatus::Deploying => {
-            CommitProgress::Waiting(format!("job {name} is not healthy yet"))
-        }
-        ReleasedJobStatus::Stopped => CommitProgress::Failed(format!("job {name} is stopped")),
-        ReleasedJobStatus::Failed | ReleasedJobStatus::Reverted | ReleasedJobStatus::Redefined => {
+    match state.current_verdict(id) {
+        Verdict::Up => CommitProgress::Done,
+        Verdict::Waiting => CommitProgress::Waiting(format!("job {name} is not healthy yet")),
+        Verdict::Stopped => CommitProgress::Failed(format!("job {name} is stopped")),
+        Verdict::RunFailed | Verdict::DeploymentFailed(_) | Verdict::Superseded => {
             CommitProgress::Failed(format!("job {name} has failed"))
         }
     }
@@ -100,7 +98,7 @@ pub fn due_pruning(
         // A job that was only scaled outside of a sync must not displace one that serves.
         let is_own = job.current().commit.is_some()
             || job.stable.is_none_or(|stable| !job.runs_current(stable));
-        is_own && state.job_progress(successor) != ReleasedJobStatus::Up
+        is_own && !state.is_up(successor)
     });
     if starting.is_empty() {
         return Vec::new();

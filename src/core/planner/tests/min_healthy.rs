@@ -99,3 +99,17 @@ fn a_replica_whose_agent_is_silent_neither_replaces_another_nor_ends_a_deploymen
         assert_eq!(cluster.deployment("web").status, DeploymentStatus::Successful);
     }
 }
+
+#[test]
+fn an_old_replica_stays_until_the_proxies_reach_its_successor() {
+    let mut cluster = updating(1, UpdatePolicy::default());
+    cluster.settle();
+    let running = cluster.running("web");
+    let new = running.iter().find(|alloc| alloc.version == 2).unwrap().id;
+    cluster.unreached.insert(new);
+    cluster.live_through(Millis::from_secs(5));
+    assert_eq!(cluster.running("web").len(), 2);
+    cluster.unreached.clear();
+    cluster.live_through(SECOND);
+    assert_eq!(cluster.deployment("web").status, DeploymentStatus::Successful);
+}

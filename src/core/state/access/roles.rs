@@ -46,6 +46,17 @@ impl Change for RoleChange {
         "change_roles"
     }
 
+    fn format(&self) -> u32 {
+        match self {
+            Self::Put(role)
+                if role.rules.iter().any(|it| it.permission == Permission::REVEAL_JOB) =>
+            {
+                Rule::RevealedJobs.format()
+            }
+            _ => crate::format::FORMAT_MIN,
+        }
+    }
+
     fn base_work(&self, state: &State) -> u64 {
         let rows = state.roles.rows_count() + state.access.rows_count();
         work::of(self) + rows as u64 * cost::LOOKUP

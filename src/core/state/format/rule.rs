@@ -315,5 +315,9 @@ rules! {
         PreviewVariables,
         /// A changed file gets `pipefail` in its scripts, and HTTPS for its routes with `auth`.
         FileDefaults,
+        /// Roles and tokens can have `reveal:job`.
+        RevealedJobs,
+        /// A release is not undone automatically onto an empty volume, or across a changed network.
+        CheckedUndos,
     }
 }

@@ -273,7 +273,7 @@ impl State {
         })
     }
 
-    fn verdict(&self, scan: &Scan) -> Option<&ScanVerdict> {
+    fn scan_verdict(&self, scan: &Scan) -> Option<&ScanVerdict> {
         self.rules.verdicts.get(scan).filter(|one| self.last.at.since(one.at) <= Millis(VERDICT_MS))
     }
 
@@ -287,7 +287,7 @@ impl State {
         let mut digests = std::collections::BTreeMap::new();
         for scan in self.each_scan(spec, known) {
             let ((_, policy), image) = &scan;
-            let Some(verdict) = self.verdict(&scan) else {
+            let Some(verdict) = self.scan_verdict(&scan) else {
                 let message = format!("image {image} waits for the scanner of policy {policy}");
                 return Err(Rejected::new(RejectedCode::Unchecked, message));
             };
@@ -384,7 +384,7 @@ impl ApplyContext<'_> {
     pub(crate) fn request_scans(&mut self, spec: &JobSpec, known: &BTreeSet<&str>) {
         for scan in self.state.scans(spec, known) {
             self.work.add(cost::LOOKUP);
-            if self.state.verdict(&scan).is_none() {
+            if self.state.scan_verdict(&scan).is_none() {
                 self.request_scan(&scan);
             }
         }

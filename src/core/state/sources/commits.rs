@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::Source;
-use crate::deployments::releases::ReleasedJobStatus;
 use crate::format::Rule;
 use crate::machine::cost;
 use crate::model::name::{JobName, SourceId};
@@ -71,10 +70,9 @@ impl State {
     /// The jobs that still count as untried, but are up with a replica.
     pub fn newly_tried(&self, id: &SourceId, source: &Source) -> Vec<ItemKey> {
         let is_up = |key: &&ItemKey| {
-            key.job_name().map(|name| id.job(name)).is_some_and(|job| {
-                self.job_progress(&job) == ReleasedJobStatus::Up
-                    && self.totals_of(&job).available > 0
-            })
+            key.job_name()
+                .map(|name| id.job(name))
+                .is_some_and(|job| self.is_up(&job) && self.totals_of(&job).available > 0)
         };
         let untried = source.items.iter().filter(|(_, item)| item.is_untried);
         untried.map(|(key, _)| key).filter(is_up).cloned().collect()

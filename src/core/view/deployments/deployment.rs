@@ -164,4 +164,7 @@ pub struct RollbackRequest {
     /// failed and was undone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
+    /// Accepts that a job starts without the data that it has now, for example on an empty volume.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub accept_empty: bool,
 }

@@ -15,8 +15,14 @@ use utoipa::ToSchema;
 
 use crate::encoding::open_enum::open_enum;
 use crate::encoding::time::Time;
+use crate::jobs::follow::Follow;
 use crate::jobs::job::BlockingJob;
 use crate::jobs::plan::JobPlan;
+
+/// The `reason_code` of a refusal that `accept_empty` overrides.
+pub const EMPTY_VOLUME: &str = "empty_volume";
+/// The `reason_code` of a refusal that ends when the services of a network have stopped.
+pub const NETWORK_IN_USE: &str = "network_in_use";
 
 /// A request for a release: several jobs that are submitted together, and can be tracked and undone
 /// as one unit. A release can also stop jobs that are no longer needed.
@@ -47,6 +53,17 @@ pub struct ReleaseRequest {
     /// exactly one job. It can't be combined with `removes` or `atomic`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub if_version: Option<u64>,
+    /// Accepts that a job starts without the data that it has now, for example on an empty volume.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub accept_empty: bool,
+    /// Secrets to write first, unless the jobs are refused. Each key is `PROJECT/NAME`, or `NAME` for
+    /// the project `default`; the values are in base64.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub secrets: BTreeMap<String, String>,
+    /// By project, images whose layers were uploaded. Their names are set first, unless the jobs are
+    /// refused.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub images: BTreeMap<String, Vec<crate::images::ImagePush>>,
 }
 
 /// A job file of a release.
@@ -268,6 +285,9 @@ pub struct UndoRequest {
     pub except: Vec<String>,
     /// Whether to only return what would change.
     pub dry_run: bool,
+    /// Accepts that a job starts without the data that it has now, for example on an empty volume.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub accept_empty: bool,
 }
 
 /// The response to a request to undo a [release](/ui/manual/terms#words). The response lists what
@@ -293,6 +313,9 @@ pub struct UndoReply {
     pub warnings: Vec<String>,
     /// A text to show to the user, as a reminder that an undo does not restore data or secrets.
     pub note: String,
+    /// What to send to `POST /v1/progress`, to wait for the outcome.
+    #[serde(default, skip_serializing_if = "Follow::is_empty")]
+    pub follow: Follow,
 }
 
 /// A job that returns to an earlier version, in the response to a request to undo a

@@ -8,6 +8,7 @@ use utoipa::ToSchema;
 
 use super::allocation::{AllocationRow, AllocationState};
 use super::autoscale::AutoscaleStatus;
+use super::follow::Follow;
 use super::incident::IncidentRow;
 use crate::alerts::anomaly::AnomalyRow;
 use crate::deployments::deployment::{DeploymentRow, DeploymentState};
@@ -332,7 +333,7 @@ pub struct Failure {
 /// numbered release, which can be undone as a whole. If the request also names jobs to remove, the
 /// release stops them once the submitted jobs are up. If the server can't create a release, for
 /// example because the jobs together are too large, it submits the jobs one by one.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SubmitReply {
     /// The jobs, one per document of the job file, in order.
     pub jobs: Vec<SubmittedJob>,
@@ -351,6 +352,16 @@ pub struct SubmitReply {
     /// that include one of this request's jobs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub left_undone: Vec<String>,
+    /// The names of the pushed images that the request has set.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub images: Vec<crate::images::PushedImageView>,
+    /// The secrets that the request has changed, each as `PROJECT/NAME`, or as `NAME` for the
+    /// project `default`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub secrets: Vec<String>,
+    /// What to send to `POST /v1/progress`, to wait for the outcome.
+    #[serde(default, skip_serializing_if = "Follow::is_empty")]
+    pub follow: Follow,
 }
 
 /// The result for one job, in the response to a submission of job files.
@@ -364,6 +375,9 @@ pub struct SubmittedJob {
     pub version: u64,
     /// Whether the submission changed or created the job, and so made a new version of the job.
     pub changed: bool,
+    /// Whether it is unchanged, but restarts for a job that it depends on, or for a secret.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub restarted: bool,
     /// Warnings, for example that no node fits the job.
     pub warnings: Vec<String>,
     /// The job's named volumes that are new to the cluster. Such a volume starts empty, unless the
@@ -375,6 +389,10 @@ pub struct SubmittedJob {
     /// points to a newer image. Each entry has the old and the new value.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub image_changes: Vec<FieldChange>,
+    /// The fields in which the new version differs from the one before, with their values hidden.
+    /// Empty for a new job, and for a caller that may not read the job.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub changes: Vec<FieldChange>,
 }
 
 /// The response to a request that changes one job, for example to scale or stop it.
@@ -393,6 +411,9 @@ pub struct JobChanged {
     /// succeed before this job starts, such as a database migration.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// What to send to `POST /v1/progress`, to wait for the outcome.
+    #[serde(default, skip_serializing_if = "Follow::is_empty")]
+    pub follow: Follow,
 }
 
 /// A request to change the number of replicas of a service.
@@ -477,4 +498,25 @@ pub struct FieldChange {
     /// The new value; absent if the field was removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<Value>,
+}
+
+/// A request to stop several jobs.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct StopRequest {
+    /// The jobs, each as `PROJECT/JOB`, or as `JOB` for the project `default`.
+    pub jobs: Vec<String>,
+    /// Whether each job is deleted with its history when its replicas have stopped.
+    #[serde(default)]
+    pub purge: bool,
+}
+
+/// The response to a request to stop several jobs.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct StopReply {
+    /// The jobs, in the order in which they were stopped.
+    pub jobs: Vec<JobChanged>,
+    /// What to send to `POST /v1/progress`, to wait for the outcome.
+    #[serde(default, skip_serializing_if = "Follow::is_empty")]
+    pub follow: Follow,
 }

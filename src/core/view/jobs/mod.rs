@@ -7,6 +7,7 @@ pub mod allocation;
 pub mod autoscale;
 pub mod endpoint;
 pub mod files;
+pub mod follow;
 pub mod graph;
 pub mod incident;
 pub mod job;

@@ -55,6 +55,10 @@ pub struct JobPlan {
     /// decides on the content when the task starts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub images: Vec<PlannedImage>,
+    /// The jobs that have to stop before the submission, since a network in which they run has new
+    /// settings. Only the first job of a plan has this list.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stops_first: Vec<String>,
 }
 
 /// The container image that one node would use for an image name in the job file. It is part of a

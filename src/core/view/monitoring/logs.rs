@@ -36,6 +36,9 @@ pub struct AllocationLogs {
     /// The number of lines of context to include after each line that matches the filters `grep`
     /// and `where`.
     pub after: Option<u32>,
+    /// Whether the job's secrets and long values are replaced, as in the last lines of its status.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub hide_values: bool,
 }
 
 /// Parameters for reading the logs of a job's replicas. The lines of all replicas are returned in
@@ -85,6 +88,9 @@ pub struct JobLogs {
     /// when you reopen an interrupted log stream, so that you don't miss replicas that ended while
     /// you were disconnected.
     pub ended_since: Option<String>,
+    /// Whether the job's secrets and long values are replaced, as in the last lines of its status.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub hide_values: bool,
 }
 
 /// Parameters for searching the logs of several jobs. The search includes ended replicas and

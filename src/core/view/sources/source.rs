@@ -482,3 +482,15 @@ impl From<&SyncProblem> for SourceProblem {
         Self { file, line, column, message, text: problem.to_string() }
     }
 }
+
+impl SourceRow {
+    /// Its name, state and message in one line.
+    pub fn summary(&self) -> String {
+        let Self { project, name, state, message, .. } = self;
+        if crate::model::reason::search::begins_with_state(message, state.as_str()) {
+            format!("source {project}/{name} {message}")
+        } else {
+            format!("source {project}/{name} {state}: {message}")
+        }
+    }
+}

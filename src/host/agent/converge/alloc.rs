@@ -86,7 +86,8 @@ pub(crate) struct Alloc {
 
 impl Alloc {
     pub(super) fn new(assignment: Assignment) -> Self {
-        let tasks = assignment.spec.tasks.iter().map(|spec| (spec.name.clone(), Task::new(spec)));
+        let job = &assignment.spec;
+        let tasks = job.tasks.iter().map(|spec| (spec.name.clone(), Task::new(job, spec)));
         Self {
             generation: assignment.grant.generation,
             tasks: tasks.collect(),

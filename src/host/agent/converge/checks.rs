@@ -148,10 +148,11 @@ impl Task {
         if self.done {
             return true;
         }
+        let is_ready = self.state.readiness.as_ref().is_some_and(|result| result.passing);
         let passes = if self.has_readiness {
-            self.state.readiness.as_ref().is_some_and(|result| result.passing)
+            is_ready
         } else {
-            self.health == Health::Healthy
+            self.health == Health::Healthy && (is_ready || !self.checks_routes)
         };
         let is_failing = self.state.liveness.as_ref().is_some_and(|check| check.failures.is_some());
         self.is_up() && !self.is_exiting && self.kill.is_none() && passes && !is_failing
@@ -178,7 +179,7 @@ impl Task {
     ) {
         let kinds = [
             self.has_check.then_some(CheckKind::Liveness),
-            self.has_readiness.then_some(CheckKind::Readiness),
+            (self.has_readiness || self.checks_routes).then_some(CheckKind::Readiness),
         ];
         if kinds == [None, None] {
             return;

@@ -98,6 +98,9 @@ pub(crate) struct Task {
     pub(super) has_passed: bool,
     #[serde(default)]
     pub(super) has_readiness: bool,
+    /// In place of a readiness check, its routed ports have to accept connections.
+    #[serde(default)]
+    pub(super) checks_routes: bool,
     /// The container ID, or `pid:N`.
     pub(super) handle: Option<String>,
     /// The adopted container, until orch starts one of its own.
@@ -146,7 +149,7 @@ pub(super) struct DecisionContext {
 }
 
 impl Task {
-    pub(super) fn new(spec: &TaskSpec) -> Self {
+    pub(super) fn new(job: &crate::model::jobs::job::JobSpec, spec: &TaskSpec) -> Self {
         let runtime = match spec.runtime {
             TaskRuntime::Docker { .. } => "docker",
             TaskRuntime::Process => "process",
@@ -171,6 +174,7 @@ impl Task {
             has_check: spec.healthcheck.is_some() || spec.options.image_check.is_some(),
             has_passed: false,
             has_readiness: spec.readiness.is_some(),
+            checks_routes: !job.unchecked_routes(spec).is_empty(),
             handle: None,
             adopted: None,
             left: None,

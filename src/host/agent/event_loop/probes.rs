@@ -67,6 +67,10 @@ impl EventLoop {
             Some(settings) if kind == CheckKind::Liveness => {
                 tokio::spawn(probe::watch_image(target, settings, spec.is_compose(), events))
             }
+            _ if kind == CheckKind::Readiness && spec.readiness.is_none() => {
+                let ports = assignment.spec.unchecked_routes(spec).into_iter().cloned().collect();
+                tokio::spawn(probe::watch_routes(target, ports, events))
+            }
             _ => tokio::spawn(probe::watch(target, probe::checks(spec, kind), events)),
         };
         self.probes.insert((key, kind), AbortOnDropHandle::new(watching));

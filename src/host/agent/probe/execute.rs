@@ -67,7 +67,7 @@ pub(super) async fn run_check(target: &ProbeTarget, check: &HealthCheck) -> Resu
     })
 }
 
-/// A description of the check for messages. Servers hide the passwords in it, also one that ends at
+/// A description of the check for messages. Servers hide the values in it, also one that ends at
 /// the ellipsis.
 fn describe_probe(probe: &Probe) -> String {
     match probe {

@@ -10,6 +10,7 @@
 mod execute;
 mod http;
 mod image;
+mod routes;
 mod schedule;
 mod suspension;
 mod verdict;
@@ -24,6 +25,7 @@ use tokio::sync::mpsc;
 
 use self::execute::ProbeError;
 pub(super) use self::image::watch_image;
+pub(super) use self::routes::watch_routes;
 use self::schedule::ProbeSchedule;
 pub(super) use self::suspension::Suspension;
 use self::verdict::CombinedVerdict;

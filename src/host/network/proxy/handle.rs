@@ -49,6 +49,9 @@ pub struct Proxy(pub(super) Arc<Shared>);
 
 #[derive(Debug)]
 pub(super) struct Shared {
+    /// Answered once the table has all changes of the services from before.
+    pub(super) reconcile_requests: Mutex<Vec<tokio::sync::oneshot::Sender<()>>>,
+    pub(super) reconcile_requested: tokio::sync::Notify,
     pub(super) config: Config,
     pub(super) services: Services,
     pub(super) certificates: Certificates,
@@ -105,6 +108,8 @@ impl Proxy {
             errors: ErrorLog::default(),
             held: Notify::new(),
             started: Instant::now(),
+            reconcile_requests: Mutex::default(),
+            reconcile_requested: tokio::sync::Notify::new(),
             stop: CancellationToken::new(),
             closed: CancellationToken::new(),
         }));

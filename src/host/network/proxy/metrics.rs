@@ -74,20 +74,6 @@ impl Proxy {
         own.map(|backend| backend.replicas.load().all().count()).sum()
     }
 
-    /// The jobs with a port whose replicas were all ejected, and have not answered since.
-    pub fn failing_jobs(&self) -> Vec<JobId> {
-        let table = self.0.table.load();
-        let failing = table.all().iter().filter(|backend| {
-            let replicas = backend.replicas.load();
-            // Only a response resets the end of an ejection to 0.
-            replicas.all().next().is_some() && replicas.all().all(|one| !one.is_available(0))
-        });
-        let id = |of: &Arc<Backend>| {
-            Some(JobId { project: of.project.parse().ok()?, name: of.job.parse().ok()? })
-        };
-        failing.filter_map(id).collect()
-    }
-
     /// The jobs that have a replica whose node has no known address, or call one for `auth.forward`,
     /// each with the first such host name.
     pub fn unresolved_jobs(&self) -> Vec<(JobId, String)> {

@@ -26,6 +26,7 @@ mod metrics;
 mod passthrough;
 mod reconciler;
 mod replicas;
+mod route_checks;
 mod routing;
 mod streams;
 #[cfg(test)]
@@ -43,5 +44,6 @@ pub use self::listening::socket_watchdog::{WATCHDOG_COMMAND, run_watchdog};
 pub use self::messages::request_target::{TargetEscaper, path_readings};
 pub use self::messages::response_decoder::{MalformedResponse, ResponseDecoder};
 pub use self::metrics::{BackendMetrics, ProxyMetrics, ReplicaMetrics};
+pub use self::route_checks::RouteChecks;
 pub use self::tls::certificates::{CertIssueError, Certificates, Issuer};
 pub use self::tls::late_issuer::LateIssuer;

@@ -42,9 +42,17 @@ pub(super) async fn run(shared: Arc<Shared>) {
     loop {
         reconcile(&shared, &mut backends, changed);
         socket_store::close_inherited_sockets();
-        changed = tokio::select! {
-            changed = change_feed.next() => changed,
-            () = shared.closed.cancelled() => return,
+        changed = loop {
+            tokio::select! {
+                biased;
+                () = shared.closed.cancelled() => return,
+                changed = change_feed.next() => break changed,
+                () = shared.reconcile_requested.notified() => {
+                    for request in std::mem::take(&mut *shared.reconcile_requests.lock()) {
+                        let _ = request.send(());
+                    }
+                }
+            }
         };
     }
 }

@@ -3,8 +3,9 @@
 use std::io::IsTerminal as _;
 
 use crate::common::context::Context;
-use crate::common::failure::{Exit, Failure};
-use crate::common::output::note;
+use crate::common::failure::{Exit, Failure, command_with};
+use crate::common::output::{note, warn};
+use crate::view::deployments::release::EMPTY_VOLUME;
 
 /// Whether a user can see a question and answer it. Programs read the other output formats.
 pub(crate) fn is_interactive(context: &Context) -> bool {
@@ -17,7 +18,8 @@ pub(crate) fn confirm(yes: bool, what: &str) -> Result<(), Failure> {
         return Ok(());
     }
     if !std::io::stdin().is_terminal() {
-        return Err(Failure::usage(what).hint("add --yes when there is no terminal to ask on"));
+        let failure = Failure::new(Exit::REFUSED, what);
+        return Err(failure.hint("add --yes when there is no terminal to ask on"));
     }
     note(&format!("{what} Type yes to continue:"));
     let mut answer = String::new();
@@ -28,4 +30,23 @@ pub(crate) fn confirm(yes: bool, what: &str) -> Result<(), Failure> {
         "yes" => Ok(()),
         _ => Err(Failure::new(Exit::REFUSED, "not confirmed; nothing was changed")),
     }
+}
+
+/// Sends a request with `accept_empty` as given. If the server refuses it for the data that a job
+/// would lose, a terminal asks in place of the flag. Returns whether that was accepted too.
+pub(crate) async fn with_consent<T>(
+    is_accepted: bool,
+    send: impl AsyncFn(bool) -> Result<T, Failure>,
+    context: &Context,
+) -> Result<(T, bool), Failure> {
+    let refusal = match send(is_accepted).await {
+        Err(failure) if failure.reason_code.as_deref() == Some(EMPTY_VOLUME) => failure,
+        other => return Ok((other?, is_accepted)),
+    };
+    if !is_interactive(context) {
+        return Err(refusal.hint(command_with(&["--accept-empty".to_owned()])));
+    }
+    warn(&refusal.message);
+    confirm(false, "These jobs may start without their data.")?;
+    Ok((send(true).await?, true))
 }

@@ -7,11 +7,10 @@ use crate::common::client::ApiCall;
 use crate::common::context::Context;
 use crate::common::failure::{Exit, Failure, Outcome};
 use crate::common::output::format::{count, job_name, printable};
-use crate::deployments::progress::{self, WaitTarget};
-use crate::model::name::JobId;
+use crate::deployments::report;
 use crate::model::time::Millis;
 use crate::view::configuration::value_change::{ValueDeployment, ValueDeployments};
-use crate::view::jobs::job::SubmittedJob;
+use crate::view::jobs::follow::{Follow, VersionGoal};
 
 /// The query parameter that asks for all deployments.
 const PARAMETER: &str = "deployments";
@@ -38,13 +37,16 @@ impl ValueWaitFlags {
         if !self.wait || deployments.is_empty() {
             return Ok(Exit::DONE);
         }
-        let mut goals = deployments.jobs.iter().map(target).collect::<Result<Vec<_>, _>>()?;
-        let mut exit = Exit::DONE;
-        if !goals.is_empty() {
-            progress::add_dependents(&mut goals, context).await?;
-            let verdicts = progress::wait(&goals, self.timeout, context).await?;
-            exit = progress::report(&goals, &verdicts, context)?;
+        let mut follow = Follow::default();
+        for one in &deployments.jobs {
+            let job = job_name(&one.project, &one.job);
+            follow.extend(Follow::version(job, one.version, VersionGoal::Up));
         }
+        let exit = if follow.is_empty() {
+            Exit::DONE
+        } else {
+            report::follow(&follow, self.timeout, context).await?
+        };
         if exit == Exit::DONE && deployments.hidden > 0 {
             let jobs = count(deployments.hidden, "job", "jobs");
             return Err(Failure::failed(format!(
@@ -61,14 +63,6 @@ pub(super) async fn send_removal(
     context: &Context,
 ) -> Result<ValueDeployments, Failure> {
     context.client.json(call.parameter(PARAMETER, "true")).await
-}
-
-fn target(deployment: &ValueDeployment) -> Result<WaitTarget, Failure> {
-    let name = job_name(&deployment.project, &deployment.job);
-    let id: JobId = name.parse().map_err(|_| {
-        Failure::failed(format!("the server returned an invalid job name: {name:?}"))
-    })?;
-    Ok(WaitTarget { needs_existing: true, ..WaitTarget::new(id, deployment.version) })
 }
 
 const RESTARTING: &str = "restarting";
@@ -103,27 +97,6 @@ pub(crate) fn describe(deployments: &ValueDeployments, project: Option<&str>) ->
         text.push_str(&format!("; affects {jobs} that you may not read"));
     }
     text
-}
-
-/// Makes `orch run` wait for the deployments of the secrets that it has written. `goals` are those
-/// of `submitted`, in the same order; other jobs only get one `with_others`.
-pub(crate) fn add_targets(
-    goals: &mut Vec<WaitTarget>,
-    submitted: &[SubmittedJob],
-    deployments: &[ValueDeployment],
-    with_others: bool,
-) -> Result<(), Failure> {
-    for deployment in deployments {
-        let new = target(deployment)?;
-        match goals.iter().position(|goal| goal.id == new.id) {
-            // A new version of the file is deployed with the secret.
-            Some(at) if submitted.get(at).is_some_and(|job| job.changed) => {}
-            Some(at) => goals[at].version = new.version,
-            None if with_others && deployment.restarted => goals.push(new),
-            None => {}
-        }
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -5,12 +5,11 @@ use std::str::FromStr;
 use clap::{Args, Subcommand};
 use reqwest::Method;
 
-use super::progress::{self, WaitTarget};
-use super::verdict::failed_on_some_nodes;
+use super::progress;
 use crate::common::client::ApiCall;
 use crate::common::context::Context;
 use crate::common::failure::{Exit, Failure, Outcome};
-use crate::common::job_status::{fetch, why_failed};
+use crate::common::job_status::why_failed;
 use crate::common::output::format::{age, first_line, job_name, or_dash, printable, until};
 use crate::common::output::{Cell, Output};
 use crate::common::target::{JobRef, JobRefError, ProjectFlag};
@@ -18,6 +17,7 @@ use crate::model::deployments::deployment::DeploymentId;
 use crate::model::name::JobId;
 use crate::view::Page;
 use crate::view::deployments::deployment::{AbortRequest, DeploymentRow, DeploymentState};
+use crate::view::jobs::follow::{Follow, VersionGoal};
 use crate::view::query::{ListDeployments, Read};
 
 /// Verbs of `orch deploy`.
@@ -267,16 +267,15 @@ async fn status(which: &DeploymentSelector, wait: bool, context: &Context) -> Ou
         context.output.value(&row, text)?;
         return if wait { outcome_of(&row, context).await } else { Ok(context.report_exit()) };
     }
-    let goal = WaitTarget {
-        deployment: Some(row.id.clone()),
-        wait_for_promotion: true,
-        ..WaitTarget::new(job_of(&row)?, row.version)
-    };
-    progress::wait(&[goal], None, context).await?;
+    let waited = progress::wait(&follow_of(&row)?, None, context).await?;
     let row = read(&row.id, context).await?;
     let output = context.output.at(context.clock.now());
     output.value(&row, || with_failures(&row, &output))?;
-    outcome_of(&row, context).await
+    explain(&row, &waited)
+}
+
+fn follow_of(row: &DeploymentRow) -> Result<Follow, Failure> {
+    Ok(Follow::version(job_of(row)?.to_string(), row.version, VersionGoal::Deployed))
 }
 
 fn job_of(row: &DeploymentRow) -> Result<JobId, Failure> {
@@ -292,21 +291,27 @@ fn is_finished(row: &DeploymentRow) -> bool {
     !matches!(row.status, DeploymentState::Running | DeploymentState::Paused)
 }
 
+/// The outcome of a deployment that had ended before the command.
 async fn outcome_of(row: &DeploymentRow, context: &Context) -> Outcome {
-    match row.status {
-        DeploymentState::Successful => {}
-        DeploymentState::Running | DeploymentState::Paused => return Ok(Exit::INTERRUPTED),
-        _ => return Ok(Exit::FAILED),
+    // Only the newest deployment of a job has a progress; what came after another is not its fault.
+    match (&row.status, &row.progress) {
+        (DeploymentState::Successful, Some(_)) => {
+            explain(row, &progress::wait(&follow_of(row)?, None, context).await?)
+        }
+        (DeploymentState::Successful, None) => Ok(Exit::DONE),
+        _ => Ok(Exit::FAILED),
     }
-    let id = job_of(row)?;
-    let problem = match fetch(&id, context).await {
-        Ok(status) => failed_on_some_nodes(row, &status),
-        Err(failure) if failure.exit == Exit::NOT_FOUND => None,
-        Err(failure) => return Err(failure),
-    };
-    problem.map_or(Ok(Exit::DONE), |why| {
-        Err(Failure::failed(format!("{id}: {why}")).hint(format!("orch status {id}")))
-    })
+}
+
+/// The exit code, with the reason of a failure that the deployment does not show.
+fn explain(row: &DeploymentRow, waited: &progress::Waited) -> Outcome {
+    match waited.progress.jobs.first() {
+        Some(job) if waited.exit() == Exit::FAILED && row.status != DeploymentState::Failed => {
+            let why = printable(&format!("{}: {}", job.job, job.message));
+            Err(Failure::failed(why).hint(format!("orch status {}", job.job)))
+        }
+        _ => Ok(waited.exit()),
+    }
 }
 
 fn with_failures(row: &DeploymentRow, output: &Output) -> String {

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures::StreamExt as _;
+
 use crate::common::client::ApiCall;
 use crate::common::context::Context;
 use crate::common::failure::Failure;
@@ -16,8 +18,8 @@ use crate::view::sources::source::SourceRow;
 
 /// The longest delay of the change.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
-/// Of more jobs than this, only those in projects with sources are read.
-const DIRECT_LOOKUPS: usize = 10;
+/// Requests at the same time.
+pub(crate) const PARALLEL_READS: usize = 50;
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum ManualChange {
@@ -43,7 +45,7 @@ impl ManualChange {
         let consistency = ConsistencyChoice::Stale;
         let context = Context { client, consistency, ..context.clone() };
         let lookup = async {
-            if jobs.len() > DIRECT_LOOKUPS {
+            if jobs.len() > 1 {
                 let projects: BTreeSet<_> = jobs.iter().map(|job| job.project.clone()).collect();
                 for project in projects {
                     let sources = rows(Some(project.to_string()), &context).await;
@@ -56,8 +58,9 @@ impl ManualChange {
                     }
                 }
             }
-            for id in &jobs {
-                let job = fetch(id, &context).await;
+            let reads = jobs.iter().map(async |id| (id, fetch(id, &context).await));
+            let mut reads = futures::stream::iter(reads).buffered(PARALLEL_READS);
+            while let Some((id, job)) = reads.next().await {
                 if let Some(job) =
                     context.optional_if_found(&format!("the source of job {id}"), job)
                     && let Some(source) = &job.source

@@ -4,8 +4,8 @@
 
 pub(crate) mod deploy;
 pub(crate) mod manual_change;
+pub(crate) mod migration_output;
 pub(crate) mod progress;
-mod proxy_warnings;
+pub(crate) mod report;
 pub(crate) mod release;
 pub(crate) mod rollback;
-pub(crate) mod verdict;

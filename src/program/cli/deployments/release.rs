@@ -1,7 +1,7 @@
 //! `orch release`: lists and shows releases. `submit` sends one, `follow` waits for its end, and
 //! `undo` reverses it.
 
-pub(crate) mod follow;
+pub(crate) mod summary;
 mod undo;
 
 use clap::{Args, Subcommand};
@@ -91,8 +91,8 @@ pub(crate) fn explain_lost_reply(mut failure: Failure) -> Failure {
 }
 
 /// A command for a release, which works whatever the default project is.
-fn command(verb: &str, id: &ReleaseId) -> String {
-    format!("orch release {verb} {} -p {}", id.number, id.project)
+fn command(verb: &str, project: &str, number: u64) -> String {
+    format!("orch release {verb} {number} -p {}", printable(project))
 }
 
 /// `release 4`, or `release 4 of shop`.
@@ -104,12 +104,18 @@ fn title(project: &str, number: u64) -> String {
     }
 }
 
-/// The state of a release with its reason.
-fn headline(row: &ReleaseRow) -> String {
-    let mut title = title(&row.project, row.number);
-    if let Some(undone) = row.undoes {
-        title = format!("{title}, the undo of release {undone},");
+/// Its [`title`], and what it undoes.
+fn name_of(row: &ReleaseRow) -> String {
+    let title = title(&row.project, row.number);
+    match row.undoes {
+        Some(undone) => format!("{title}, the undo of release {undone},"),
+        None => title,
     }
+}
+
+/// The state of a release with its reason.
+pub(super) fn headline(row: &ReleaseRow) -> String {
+    let title = name_of(row);
     match row.message.as_str() {
         "" => format!("{title} {}", row.state),
         message => format!("{title} {}: {}", row.state, printable(message)),
@@ -130,6 +136,8 @@ fn relations(row: &ReleaseRow) -> Vec<String> {
 fn cells(row: &ReleaseRow, output: &Output) -> Vec<Cell> {
     let removed = row.removals.iter().map(|removal| format!("-{}", removal.job));
     let jobs: Vec<String> = row.jobs.iter().map(|job| job.job.clone()).chain(removed).collect();
+    let mut notes = relations(row);
+    notes.extend((!row.message.is_empty()).then(|| row.message.clone()));
     vec![
         row.project.clone().into(),
         Cell::number(row.number),
@@ -137,7 +145,7 @@ fn cells(row: &ReleaseRow, output: &Output) -> Vec<Cell> {
         age(output.now, row.at).into(),
         or_dash(row.by.clone()).into(),
         or_dash(jobs.join(" ")).into(),
-        or_dash(relations(row).join(", ")).into(),
+        or_dash(notes.join(", ")).into(),
     ]
 }
 

@@ -4,9 +4,9 @@ use clap::Args;
 use reqwest::Method;
 
 use super::manual_change::ManualChange;
-use super::progress::{self, WaitTarget};
+use super::report;
 use crate::common::client::ApiCall;
-use crate::common::confirm::{confirm, is_interactive};
+use crate::common::confirm::{confirm, is_interactive, with_consent};
 use crate::common::context::Context;
 use crate::common::failure::{Exit, Failure, Outcome};
 use crate::common::job_status::fetch;
@@ -16,6 +16,7 @@ use crate::common::target::{JobRef, ProjectFlag};
 use crate::model::name::JobId;
 use crate::model::time::Millis;
 use crate::view::deployments::deployment::RollbackRequest;
+use crate::view::jobs::follow::{Follow, VersionGoal};
 use crate::view::jobs::job::{JobChanged, JobRow, JobState, JobVersionRow};
 use crate::view::query::{ConsistencyChoice, ProjectRead, ProjectWrite};
 
@@ -41,6 +42,9 @@ pub(crate) struct RollbackArgs {
     /// Don't ask on a terminal if the version was undone, or may lack its migration
     #[arg(long, short)]
     yes: bool,
+    /// Accept that a job starts without the data of a volume
+    #[arg(long)]
+    accept_empty: bool,
     #[command(flatten)]
     wait: WaitFlags,
 }
@@ -82,11 +86,14 @@ pub(crate) async fn rollback(args: RollbackArgs, context: &Context) -> Outcome {
     if !known.is_empty() && is_interactive(context) {
         confirm(args.yes, &format!("This deploys {version} of {id}."))?;
     }
-    let call = ApiCall::new(Method::POST, ["jobs", id.name.as_str(), "rollback"])
-        .query(&ProjectWrite { project: Some(id.project.to_string()) })
-        .json(&RollbackRequest { version: to })?
-        .hint(format!("orch history {id} for its versions, orch status for all jobs"));
-    let mut changed: JobChanged = context.client.json(call).await?;
+    let send = async |accept_empty| {
+        let call = ApiCall::new(Method::POST, ["jobs", id.name.as_str(), "rollback"])
+            .query(&ProjectWrite { project: Some(id.project.to_string()) })
+            .json(&RollbackRequest { version: to, accept_empty })?
+            .hint(format!("orch history {id} for its versions, orch status for all jobs"));
+        context.client.json::<JobChanged>(call).await
+    };
+    let (mut changed, _) = with_consent(args.accept_empty, send, context).await?;
     if context.output.is_text() {
         changed.warnings.retain(|text| !known.contains(text));
     }
@@ -118,12 +125,14 @@ pub(crate) async fn start(args: RestartArgs, context: &Context) -> Outcome {
         (_, "workflow") => "runs start",
         (JobState::Complete | JobState::Failed, _) => "restart",
         _ => {
-            let same = JobChanged { project, job, version, changed: false, warnings: Vec::new() };
+            let follow = Follow::version(id.to_string(), version, VersionGoal::Up);
+            let same =
+                JobChanged { project, job, version, changed: false, warnings: Vec::new(), follow };
             if args.wait.detach {
                 context.output.value(&same, || format!("{id} is {state} already"))?;
                 return Ok(Exit::DONE);
             }
-            return wait(id, &same, args.wait.timeout, context).await;
+            return wait(&same, args.wait.timeout, context).await;
         }
     };
     let failure = Failure::new(Exit::REFUSED, format!("job {id} is not stopped, but {state}"));
@@ -168,20 +177,11 @@ async fn follow(
         })?;
         return Ok(Exit::DONE);
     }
-    wait(id, &changed, timeout, context).await
+    wait(&changed, timeout, context).await
 }
 
-async fn wait(
-    id: JobId,
-    changed: &JobChanged,
-    timeout: Option<Millis>,
-    context: &Context,
-) -> Outcome {
-    let mut goals =
-        vec![WaitTarget { needs_existing: true, ..WaitTarget::new(id, changed.version) }];
-    progress::add_dependents(&mut goals, context).await?;
-    let verdicts = progress::wait(&goals, timeout, context).await?;
-    let exit = progress::report(&goals, &verdicts, context)?;
+async fn wait(changed: &JobChanged, timeout: Option<Millis>, context: &Context) -> Outcome {
+    let exit = report::follow(&changed.follow, timeout, context).await?;
     if !context.output.is_text() {
         context.output.value(changed, String::new)?;
     }

@@ -28,7 +28,7 @@ const PARALLEL_LAYERS: usize = 4;
 /// How often a layer is sent before the push fails.
 const ATTEMPTS: u32 = 10;
 /// Timeout of the requests during which servers may copy layers to each other.
-const COPY_TIMEOUT: Duration = Duration::from_secs(300);
+pub(crate) const COPY_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long an upload may make no progress, beside the time for the copy on a second server.
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 /// The lowest rate that is expected between servers.
@@ -97,28 +97,37 @@ pub(crate) struct Push<'p> {
 impl Push<'_> {
     /// Uploads the layers that the project lacks, which changes nothing that runs.
     pub(crate) async fn upload(&self) -> Result<(), Failure> {
+        let (sent, size) = self.upload_missing().await?;
+        let layers = count(self.image.layers.len() as u64, "layer", "layers");
+        let size = if sent == 0 { String::new() } else { format!(" ({})", bytes(size)) };
+        note(&format!("{}: sent {sent} of {layers}{size}", self.name));
+        Ok(())
+    }
+
+    /// The same without a message; returns their number and their bytes.
+    pub(crate) async fn upload_missing(&self) -> Result<(usize, u64), Failure> {
         let missing = self.missing(self.image.layers.keys()).await?;
-        let sent = missing.len();
         let bars = MultiProgress::new();
         let sizes: Vec<u64> = stream::iter(missing)
             .map(|(digest, layer)| self.upload_layer(digest, layer, &bars))
             .buffer_unordered(PARALLEL_LAYERS)
             .try_collect()
             .await?;
-        let layers = count(self.image.layers.len() as u64, "layer", "layers");
-        let size = bytes(sizes.iter().sum());
-        let size = if sent == 0 { String::new() } else { format!(" ({size})") };
-        note(&format!("{}: sent {sent} of {layers}{size}", self.name));
-        Ok(())
+        Ok((sizes.len(), sizes.iter().sum()))
+    }
+
+    /// The request that points the name at the image.
+    pub(crate) fn request(&self) -> ImagePush {
+        let configs = self.image.configs.values().cloned().collect();
+        ImagePush { name: self.name.to_owned(), configs }
     }
 
     /// Points the name at the image.
     pub(crate) async fn commit(&self) -> Result<PushedImageView, Failure> {
-        let configs = self.image.configs.values().cloned().collect();
         let call = ApiCall::new(Method::POST, ["images"])
             .query(self.project)
             .with_timeout(COPY_TIMEOUT)
-            .json(&ImagePush { name: self.name.to_owned(), configs })?;
+            .json(&self.request())?;
         let client = &self.context.client;
         let mut reply = client.json::<PushedImageView>(call.clone()).await;
         // A layer may have been removed or lost since the upload.

@@ -5,7 +5,6 @@ mod build_check;
 mod discovery;
 mod engines;
 mod host_paths;
-mod networks;
 pub(crate) mod prepare;
 mod send;
 
@@ -13,14 +12,12 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use reqwest::Method;
 use serde_json::Value;
 
-pub(crate) use self::build_check::BuiltImages;
 pub(crate) use self::discovery::discover;
 use self::discovery::{DiscoveredFiles, override_of};
 pub(crate) use self::host_paths::{guard_files, guard_new_files};
-pub(crate) use self::prepare::{Prepared, prepare, preview};
+pub(crate) use self::prepare::{Prepared, check_network_names, prepare};
 pub(crate) use self::send::list_files;
 use super::job_file::{FileFlags, JobFile, LocalFiles, text_of};
 use super::stop::{JobActivity, has_job_file, jobs_in};
@@ -31,20 +28,15 @@ use crate::common::output::format::{count, printable};
 use crate::common::output::{note, warn};
 use crate::common::problems::problem_lines;
 use crate::common::target::{ProjectFlag, ProjectOrigin};
-use crate::configuration::secret;
-use crate::configuration::value_changes::ValueWaitFlags;
 use crate::jobfile::compose::{Application, ComposeError, ComposeFile, ComposeOptions, read};
 use crate::jobfile::{FileLoader as _, Format};
 use crate::limits::JOB_FILE_BYTES_MAX;
-use crate::model::configuration::secret::SecretId;
 use crate::model::jobs::container::COMPOSE_SERVICE_LABEL;
 use crate::model::jobs::job::VolumeSource;
 use crate::model::name::JobId;
-use crate::view::configuration::value_change::ValueDeployment;
 use crate::view::encoding::problem::FieldProblem;
-use crate::view::jobs::job::JobChanged;
 use crate::view::jobs::plan::JobPlan;
-use crate::view::query::{ReadSpec, StopJob};
+use crate::view::query::ReadSpec;
 use crate::view::volumes::volume::{ListVolumes, VolumePage};
 
 /// Flags for Compose files.
@@ -201,24 +193,6 @@ pub(super) fn print_project(application: &Application) {
     }
 }
 
-/// Writes the secrets whose values are on this machine, and returns their deployments.
-async fn store_secrets(
-    application: &Application,
-    context: &Context,
-) -> Result<Vec<ValueDeployment>, Failure> {
-    let mut deployments = Vec::new();
-    for (name, value) in &application.secrets {
-        let id = SecretId { project: application.project.clone(), name: name.clone() };
-        let written =
-            secret::put(&id, value.0.clone(), false, ValueWaitFlags::default(), context).await?;
-        if written.changed {
-            note(&secret::describe_write(&id, &written));
-        }
-        deployments.extend(written.deployments.jobs);
-    }
-    Ok(deployments)
-}
-
 /// Prints notes on the parts of the files that orch treats differently from Compose.
 pub(super) fn print_differences(application: &Application) {
     for line in &application.notes {
@@ -295,12 +269,6 @@ async fn warn_of_anonymous_volumes(id: &JobId, context: &Context) -> Result<(), 
             return Ok(());
         }
     }
-}
-
-pub(super) async fn stop(id: &JobId, context: &Context) -> Result<(), Failure> {
-    let query = StopJob { project: Some(id.project.to_string()), purge: false };
-    let call = ApiCall::new(Method::DELETE, ["jobs", id.name.as_str()]).query(&query);
-    context.client.json::<JobChanged>(call).await.map(drop)
 }
 
 fn plan_of<'p>(plans: &'p [JobPlan], id: &JobId) -> Option<&'p JobPlan> {

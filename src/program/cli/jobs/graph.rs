@@ -1,7 +1,5 @@
 //! `orch graph`: shows the dependencies between jobs.
 
-use std::collections::BTreeMap;
-
 use clap::Args;
 
 use crate::common::client::ApiCall;
@@ -10,8 +8,6 @@ use crate::common::failure::{Exit, Failure, Outcome};
 use crate::common::output::Cell;
 use crate::common::output::format::job_name;
 use crate::common::target::ProjectFlag;
-use crate::model::jobs::dependency::topological_order;
-use crate::model::name::JobId;
 use crate::view::jobs::graph::GraphRow;
 use crate::view::query::ProjectRead;
 
@@ -64,36 +60,6 @@ fn dot(rows: &[GraphRow]) -> String {
     format!("digraph jobs {{\n  rankdir=LR;\n  node [shape=box];\n{lines}}}\n")
 }
 
-/// Sorts jobs so that each comes before its dependencies. Without permission to read the graph, the
-/// order is unchanged.
-pub(super) async fn dependents_first(jobs: Vec<JobId>, context: &Context) -> Vec<JobId> {
-    if jobs.len() < 2 {
-        return jobs;
-    }
-    let rows = context
-        .optional("the dependencies of the jobs", fetch(None, context).await)
-        .unwrap_or_default();
-    sorted(jobs, &rows)
-}
-
-fn sorted(mut jobs: Vec<JobId>, rows: &[GraphRow]) -> Vec<JobId> {
-    let id = |project: &str, name: &str| {
-        Some(JobId { project: project.parse().ok()?, name: name.parse().ok()? })
-    };
-    let mut needs: BTreeMap<JobId, Vec<JobId>> = BTreeMap::new();
-    for row in rows.iter().filter(|row| row.until != "with") {
-        if let Some(job) = id(&row.project, &row.job)
-            && let Some(needed) = id(&row.needs_project, &row.needs)
-        {
-            needs.entry(job).or_default().push(needed);
-        }
-    }
-    jobs.reverse();
-    jobs = topological_order(&jobs, |job| needs.get(job).cloned().unwrap_or_default());
-    jobs.reverse();
-    jobs
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -108,15 +74,6 @@ mod tests {
             met: true,
             message: String::new(),
         }
-    }
-
-    #[test]
-    fn what_others_depend_on_comes_last() {
-        let rows =
-            [row("web", "api", "healthy"), row("api", "db", "started"), row("db", "web", "with")];
-        let jobs = ["db", "other", "api", "web"].map(|job| job.parse().unwrap()).to_vec();
-        let names: Vec<_> = sorted(jobs, &rows).iter().map(ToString::to_string).collect();
-        assert_eq!(names, ["other", "web", "api", "db"]);
     }
 
     #[test]

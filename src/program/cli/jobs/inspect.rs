@@ -15,7 +15,7 @@ use crate::view::query::ReadSpec;
 #[command(after_help = "Examples:
   orch inspect web > web.yaml                  save the current version as a job file
   orch inspect web --version 2 | orch run -    submit an older version again
-Passwords and the contents of files are hidden unless you have write:job.")]
+Values of variables, commands and files are hidden unless you have write:job.")]
 pub(crate) struct InspectArgs {
     /// The job
     #[arg(value_name = "JOB")]

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use futures::StreamExt as _;
+
 use super::compose::spec_of;
 use super::job_file::JobFile;
 use crate::common::confirm::{confirm, is_interactive};
@@ -10,6 +12,7 @@ use crate::common::context::Context;
 use crate::common::failure::{Exit, Failure, command_with};
 use crate::common::output::format::printable;
 use crate::common::output::warn;
+use crate::deployments::manual_change::PARALLEL_READS;
 use crate::jobfile::MissingValues;
 use crate::jobfile::writer::with_secrets;
 use crate::model::name::JobId;
@@ -41,10 +44,13 @@ pub(super) async fn losses(
     context: &Context,
 ) -> Result<Vec<String>, Failure> {
     let mut losses = Vec::new();
-    for job in files.iter().flat_map(|file| &file.jobs) {
+    let jobs = files.iter().flat_map(|file| &file.jobs);
+    let jobs = jobs.filter_map(|job| Some((job, missing.get(&job.id())?)));
+    let reads = jobs.map(async |(job, missing)| (job, missing, spec_of(&job.id(), context).await));
+    let mut reads = futures::stream::iter(reads).buffered(PARALLEL_READS);
+    while let Some((job, missing, stored)) = reads.next().await {
         let id = job.id();
-        let Some(missing) = missing.get(&id) else { continue };
-        let stored = match spec_of(&id, context).await {
+        let stored = match stored {
             Err(failure) if failure.exit == Exit::NOT_FOUND => continue,
             Err(mut failure) if failure.is_denied => {
                 let why = format!("a value of {id} has no source, and can't be compared");

@@ -7,12 +7,11 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::compose::{
-    ComposeFlags, guard_files, orphans, preview, print_differences, print_project,
+    ComposeFlags, check_network_names, guard_files, orphans, print_differences, print_project,
 };
 use super::job_file::{JobFiles, read_all};
 use super::lost_variables::losses;
-use super::submit::{PushedDigests, Submission};
-use super::unused_data::new_volume_line;
+use super::submit::{Attachments, Submission};
 use crate::common::context::Context;
 use crate::common::failure::{Exit, Outcome};
 use crate::common::job_status::why_unplaced;
@@ -50,7 +49,7 @@ pub(crate) struct PlanArgs {
     /// Show what orch run --remove-orphans would change
     #[arg(long)]
     remove_orphans: bool,
-    /// Show passwords and the contents of files; needs write:job
+    /// Show the values of variables, commands and files; needs write:job
     #[arg(long)]
     show_passwords: bool,
 }
@@ -78,7 +77,7 @@ pub(crate) async fn run(args: PlanArgs, context: &Context) -> Outcome {
     let mut removes = Vec::new();
     if let Some(application) = &application {
         print_project(application);
-        preview(application, context).await?;
+        check_network_names(application, context).await?;
     }
     if args.remove_orphans {
         removes = orphans(application.as_ref(), &files, true, context).await?;
@@ -91,7 +90,8 @@ pub(crate) async fn run(args: PlanArgs, context: &Context) -> Outcome {
         atomic: application.as_ref().is_some_and(|application| application.atomic),
         pull: args.pull,
         if_version: None,
-        pushed: &PushedDigests::new(),
+        accept_empty: false,
+        attachments: &Attachments::default(),
     };
     let mut plan = submission.plan_showing(args.show_passwords, context).await?;
     if let Some(application) = &application {
@@ -113,6 +113,11 @@ pub(crate) async fn run(args: PlanArgs, context: &Context) -> Outcome {
     }
     application.iter().for_each(print_differences);
     Ok(Exit::DONE)
+}
+
+/// The line for a volume that the cluster does not have yet. An engine may have it from before.
+pub(super) fn new_volume_line(name: &str) -> String {
+    format!("volume {name} is new, and starts empty unless its node has it already")
 }
 
 /// Without `is_full`, the plan of a new Compose service is short.
@@ -252,6 +257,7 @@ fn change_line(change: &FieldChange) -> String {
     let text = match (&change.before, &change.after) {
         (None, Some(after)) => format!("+ {}: {}", change.field, excerpt(&show(after), 0)),
         (Some(before), None) => format!("- {}: {}", change.field, excerpt(&show(before), 0)),
+        (Some(_), Some(after)) if after == "" => format!("~ {}: is now empty", change.field),
         (Some(before), Some(after)) if before == after => {
             format!("~ {}: changed (hidden)", change.field)
         }

@@ -106,7 +106,10 @@ fn cells(row: &AllocationRow, task_ids: bool, output: &Output) -> Vec<Cell> {
         Cell::state(row.state.as_str()),
         Cell::state(&row.health),
         Cell::state(if row.ready { "yes" } else { "no" }),
-        Cell::number(row.replica_restarts.unwrap_or(row.restarts)),
+        match row.replica_restarts {
+            Some(total) => format!("{} ({total} in all)", row.restarts).into(),
+            None => Cell::number(row.restarts),
+        },
         ports(&row.ports, |name| row.port_addresses.get(name).or(row.address.as_ref())).into(),
         up.into(),
         or_dash(message(row)).into(),

@@ -1,40 +1,41 @@
 //! `orch run`: submits job files and waits until the jobs are up.
 
+mod changes;
+
 use std::path::PathBuf;
 
 use clap::Args;
 use serde::Serialize;
 
 use super::compose::{
-    ComposeFlags, Prepared, guard_files, guard_new_files, orphans, prepare, print_differences,
-    print_project,
+    ComposeFlags, Prepared, check_network_names, guard_files, guard_new_files, orphans, prepare,
+    print_differences, print_project,
 };
 use super::job_file::{JobFile, JobFiles, read_all};
 use super::lost_variables::confirm_lost_variables;
-use super::plan::change_lines;
-use super::submit::{PushedDigests, Submission};
-use super::unused_data::{confirm_unused_data, new_volume_line};
+use super::submit::{Attachments, Submission};
+use crate::common::confirm::with_consent;
 use crate::common::context::Context;
 use crate::common::failure::{Exit, Failure, Outcome};
 use crate::common::job_status::{exists, fetch};
 use crate::common::output::format::{job_name, printable};
-use crate::common::output::{note, warn, yaml};
+use crate::common::output::{note, yaml};
 use crate::common::target::ProjectFlag;
 use crate::common::verbs::check_new;
-use crate::configuration::value_changes::add_targets;
 use crate::deployments::manual_change::ManualChange;
-use crate::deployments::progress::{self, WaitTarget};
-use crate::deployments::release::follow::{WaitDeadline, conclude, note_unfinished};
-use crate::deployments::verdict::JobVerdict;
+use crate::deployments::migration_output::MigrationOutput;
+use crate::deployments::progress;
+use crate::deployments::release::summary::note_unfinished;
+use crate::deployments::report::Report;
 use crate::jobfile::writer;
-use crate::model::deployments::release::ReleaseId;
 use crate::model::jobs::dependency::topological_ranks;
 use crate::model::jobs::job::JobSpec;
 use crate::model::name::JobId;
 use crate::model::time::Millis;
 use crate::model::values::expression::LongNumbers;
 use crate::runs::{self, NameValue};
-use crate::view::deployments::release::SubmittedRelease;
+use crate::view::deployments::progress::Progress;
+use crate::view::jobs::follow::Follow;
 use crate::view::jobs::job::SubmittedJob;
 
 /// Flags of `orch run`.
@@ -97,7 +98,10 @@ pub(crate) struct RunArgs {
     /// Submit only if this is the job's current version; 0: only if the job does not exist
     #[arg(long, value_name = "VERSION")]
     if_version: Option<u64>,
-    /// Accept that a job starts without the data of a volume, or loses the value of a variable
+    /// Accept that a job starts without the data of a volume
+    #[arg(long)]
+    accept_empty: bool,
+    /// Accept that a job loses the value of a variable whose source is missing
     #[arg(long, short)]
     yes: bool,
 }
@@ -125,20 +129,6 @@ impl SubmitResult {
 }
 
 pub(crate) async fn run(args: RunArgs, context: &Context) -> Outcome {
-    let mut changed_images = Vec::new();
-    let outcome = submit(args, &mut changed_images, context).await;
-    if outcome.as_ref().map_or_else(|failure| failure.exit, |exit| *exit) != Exit::DONE {
-        for name in changed_images {
-            warn(&format!(
-                "image {name} stays pushed: restarts, later submissions and runs of workflows take \
-                 the new build"
-            ));
-        }
-    }
-    outcome
-}
-
-async fn submit(args: RunArgs, changed_images: &mut Vec<String>, context: &Context) -> Outcome {
     let compose = ComposeFlags { build: args.build, ..args.compose.clone() };
     let paths = if args.file.is_empty() { &args.files } else { &args.file };
     let JobFiles { mut files, application, missing, dot_env_refusal } =
@@ -153,6 +143,7 @@ async fn submit(args: RunArgs, changed_images: &mut Vec<String>, context: &Conte
     }
     if let Some(application) = &application {
         print_project(application);
+        check_network_names(application, context).await?;
     }
     for id in files.iter().flat_map(|file| &file.jobs).map(JobSpec::id) {
         check_new(format!("job {id}"), exists(&id, context), context).await?;
@@ -162,15 +153,15 @@ async fn submit(args: RunArgs, changed_images: &mut Vec<String>, context: &Conte
     files
         .sort_by_key(|file| file.jobs.iter().filter_map(|job| order.get(&job.id())).max().copied());
     let started = workflows_to_start(&files, &args)?;
-    let ids = files.iter().flat_map(|file| &file.jobs).map(|job| job.id());
-    ManualChange::Update.warn_of_sources(ids.collect(), context).await;
-    let confirmed = if args.yes {
-        Vec::new()
-    } else {
+    let specs = Vec::from_iter(files.iter().flat_map(|file| &file.jobs));
+    let (removes, ()) = tokio::join!(
+        orphans(application.as_ref(), &files, args.remove_orphans, context),
+        ManualChange::Update.warn_of_sources(specs.iter().map(|job| job.id()).collect(), context),
+    );
+    let removes = removes?;
+    if !args.yes {
         confirm_lost_variables(&files, &missing, context).await?;
-        confirm_unused_data(&files, &args.project, context).await?
-    };
-    let removes = orphans(application.as_ref(), &files, args.remove_orphans, context).await?;
+    }
     let submission = Submission {
         files: &files,
         project: &args.project,
@@ -178,96 +169,50 @@ async fn submit(args: RunArgs, changed_images: &mut Vec<String>, context: &Conte
         atomic: args.atomic || application.as_ref().is_some_and(|application| application.atomic),
         pull: args.pull,
         if_version: args.if_version,
-        pushed: &PushedDigests::new(),
+        accept_empty: args.accept_empty,
+        attachments: &Attachments::default(),
     };
     let prepared = match &application {
-        Some(application) => {
-            prepare(application, submission, args.timeout, args.detach, changed_images, context)
-                .await?
-        }
+        Some(application) => prepare(application, submission, args.detach, context).await?,
         None => Prepared::default(),
     };
-    let reply = Submission { pushed: &prepared.pushed, ..submission }.send(context).await?;
-    let releases = reply.releases.iter().map(release_id).collect::<Result<Vec<_>, _>>()?;
-    let mut submitted = Vec::new();
+    let send = async |accept_empty| {
+        let attachments = &prepared.attachments;
+        Submission { accept_empty, attachments, ..submission }
+            .send_stopping(args.timeout, context)
+            .await
+    };
+    let (reply, _) = with_consent(args.accept_empty, send, context).await?;
+    let warned = changes::print(&reply);
+    let mut rows = Vec::new();
     // Workflows are never up: they have runs.
     let mut flows = Vec::new();
-    let mut goals = Vec::new();
     for job in reply.jobs {
-        for warning in job.warnings.iter().filter(|text| !confirmed.contains(text)) {
-            warn(warning);
-        }
-        for name in &job.new_volumes {
-            note(&format!("{}: {}", job_name(&job.project, &job.job), new_volume_line(name)));
-        }
-        for line in job.image_changes.iter().flat_map(change_lines) {
-            note(&format!("{}: {line}", job_name(&job.project, &job.job)));
-        }
         let id = id_of(&job)?;
-        let spec = files.iter().flat_map(|file| &file.jobs).find(|spec| spec.id() == id);
-        if let Some(workflow) = spec.and_then(|spec| spec.workflow.clone()) {
-            flows.push((job, id, workflow));
-            continue;
+        match specs.iter().find(|spec| spec.id() == id).and_then(|spec| spec.workflow.clone()) {
+            Some(workflow) => flows.push((job, id, workflow)),
+            None => rows.push(SubmitResult::new(job, "submitted")),
         }
-        let own = releases.iter().find(|release| release.project == id.project);
-        let release = if removes.is_empty() { None } else { own.cloned() };
-        let goal = WaitTarget::new(id, job.version);
-        goals.push(WaitTarget {
-            release,
-            is_atomic: submission.atomic,
-            accepts_derived: true,
-            ..goal
-        });
-        submitted.push(job);
     }
-    for name in &reply.stopped {
-        note(&format!("{} is stopping: not in the file", printable(name)));
-    }
-    let mut rows = Vec::new();
     let mut outcome = Exit::DONE;
     let mut is_undone = false;
     if args.detach {
-        rows.extend(submitted.into_iter().map(|job| SubmitResult::new(job, "submitted")));
         if reply.stopped.is_empty() {
             removes.iter().for_each(|id| note(&format!("{id} stops once the other jobs are up")));
         }
-        releases.iter().for_each(note_unfinished);
-    } else if !goals.is_empty() || !releases.is_empty() {
-        let deadline = WaitDeadline::after(args.timeout);
-        add_targets(&mut goals, &submitted, &prepared.deployments, !args.remove_orphans)?;
-        progress::add_dependents(&mut goals, context).await?;
-        let (mut verdicts, of_proxies) =
-            progress::wait_with_warnings(&goals, args.timeout, context).await?;
-        for (job, warnings) in submitted.iter_mut().zip(of_proxies) {
-            for text in warnings {
-                if !job.warnings.contains(&text) {
-                    warn(&text);
-                    job.warnings.push(text);
-                }
-            }
-        }
-        let result = conclude(&releases, &goals, &mut verdicts, deadline, context).await?;
-        outcome = result.exit;
-        is_undone = result.is_undone;
+        reply.releases.iter().for_each(|one| note_unfinished(&one.project, one.number));
+    } else if !rows.is_empty() || !reply.follow.is_empty() {
+        let report = Report { warned, ..Report::default() };
+        let progress;
+        (outcome, progress) =
+            wait(&reply.follow, &specs, &mut rows, report, &args, context).await?;
+        is_undone = progress.releases.iter().any(|one| one.release.undoing || one.undo.is_some());
         for id in reply.left_undone.iter().map(|id| printable(id)) {
             note(&format!(
                 "  {id} still runs, although an earlier release was to remove it; to stop it: orch \
                  stop {id}"
             ));
         }
-        for ((job, goal), verdict) in submitted.iter().zip(&goals).zip(&verdicts) {
-            if !job.changed
-                && !is_undone
-                && matches!(verdict, JobVerdict::Failed(_))
-                && fetch(&goal.id, context).await.is_ok_and(|status| status.blocked_by.is_none())
-            {
-                note(&format!("  the job file is unchanged; retry with: orch restart {}", goal.id));
-            }
-        }
-        let words = verdicts.iter().map(JobVerdict::as_str);
-        rows.extend(
-            submitted.into_iter().zip(words).map(|(job, word)| SubmitResult::new(job, word)),
-        );
     }
     for (job, id, workflow) in flows {
         // A run would be one of the earlier definition.
@@ -300,6 +245,38 @@ async fn submit(args: RunArgs, changed_images: &mut Vec<String>, context: &Conte
         prepared.built.confirm(args.detach, context).await?;
     }
     Ok(outcome)
+}
+
+/// Waits with the output of the migrations, prints the result, and gives the `rows` their outcomes.
+async fn wait(
+    follow: &Follow,
+    specs: &[&JobSpec],
+    rows: &mut [SubmitResult],
+    mut report: Report,
+    args: &RunArgs,
+    context: &Context,
+) -> Result<(Exit, Progress), Failure> {
+    let name_of = |row: &SubmitResult| job_name(&row.submitted.project, &row.submitted.job);
+    let unchanged = rows.iter().filter(|row| !row.submitted.changed && !row.submitted.restarted);
+    report.unchanged = unchanged.map(name_of).collect();
+    let changed = rows.iter().map(|row| &row.submitted).filter(|job| job.changed);
+    let mut output = MigrationOutput::of(specs, changed);
+    let waited = output.show_during(progress::wait(follow, args.timeout, context), context).await?;
+    report.streamed = output.shown_jobs();
+    let exit = report.print(&waited, context).await?;
+    let is_undone = waited.progress.releases.iter().any(|one| one.undo.is_some());
+    for row in rows {
+        let name = name_of(row);
+        let Some(job) = waited.progress.jobs.iter().find(|job| job.job == name) else { continue };
+        job.outcome.as_str().clone_into(&mut row.outcome);
+        let warnings = &mut row.submitted.warnings;
+        let new = Vec::from_iter(job.warnings.iter().filter(|it| !warnings.contains(it)).cloned());
+        warnings.extend(new);
+        if !row.submitted.changed && !is_undone && !job.failures.is_empty() {
+            note(&format!("  the job file is unchanged; retry with: orch restart {name}"));
+        }
+    }
+    Ok((exit, waited.progress))
 }
 
 /// The workflows that get a run. Checks their inputs: a run that can't start is no reason to change
@@ -412,11 +389,4 @@ fn id_of(job: &SubmittedJob) -> Result<JobId, Failure> {
         project: job.project.parse().map_err(wrong)?,
         name: job.job.parse().map_err(wrong)?,
     })
-}
-
-fn release_id(release: &SubmittedRelease) -> Result<ReleaseId, Failure> {
-    let project = release.project.parse().map_err(|_| {
-        Failure::failed(format!("the server returned an invalid project: {:?}", release.project))
-    })?;
-    Ok(ReleaseId { project, number: release.number })
 }

@@ -11,8 +11,9 @@ use crate::common::failure::{Exit, Failure, Outcome};
 use crate::common::output::format::{count, job_name, printable};
 use crate::common::target::{JobRef, ProjectFlag};
 use crate::deployments::manual_change::ManualChange;
-use crate::deployments::progress::{self, WaitTarget};
+use crate::deployments::report;
 use crate::model::time::Millis;
+use crate::view::jobs::follow::Follow;
 use crate::view::jobs::job::{JobChanged, JobStatus, ScaleRequest};
 use crate::view::query::ProjectWrite;
 
@@ -69,7 +70,7 @@ pub(crate) async fn run(args: ScaleArgs, context: &Context) -> Outcome {
     ManualChange::Scale.warn_of_sources(ids.collect(), context).await;
     let mut lines = Vec::new();
     let mut changed = Vec::new();
-    let mut goals = Vec::new();
+    let mut follow = Follow::default();
     for ScaleTarget { job, replicas } in &args.targets {
         let id = job.id(&args.project)?;
         let query = ProjectWrite { project: Some(id.project.to_string()) };
@@ -82,9 +83,11 @@ pub(crate) async fn run(args: ScaleArgs, context: &Context) -> Outcome {
             None => ApiCall::new(Method::DELETE, path),
         };
         let call = call.query(&query).hint("orch status");
-        let job: JobChanged = context.client.json(call).await.map_err(|failure| {
-            failure.after(goals.iter().map(|goal: &WaitTarget| goal.id.to_string()))
-        })?;
+        let job: JobChanged = context
+            .client
+            .json(call)
+            .await
+            .map_err(|failure| failure.after(follow.jobs.iter().map(|one| one.job.clone())))?;
         // The job is scaled also if the caller may not read it.
         let read = ApiCall::new(Method::GET, ["jobs", id.name.as_str()]).query(&query);
         let status: Option<JobStatus> =
@@ -106,13 +109,12 @@ pub(crate) async fn run(args: ScaleArgs, context: &Context) -> Outcome {
                 format!("{name} {verb} {replicas} (version {})", job.version)
             }
         });
-        goals.push(WaitTarget { scaled: true, ..WaitTarget::new(id, job.version) });
+        follow.extend(job.follow.clone());
         changed.push(job);
     }
     context.output.value(&changed, || lines.join("\n"))?;
     if !args.wait {
         return Ok(Exit::DONE);
     }
-    let verdicts = progress::wait(&goals, None, context).await?;
-    progress::report(&goals, &verdicts, context)
+    report::follow(&follow, None, context).await
 }

@@ -8,21 +8,18 @@ use reqwest::Method;
 
 use super::compose::ComposeFlags;
 use super::job_file::{FileFlags, JobFiles, read_all};
-use super::lost_nodes::JobNodes;
 use crate::common::client::ApiCall;
 use crate::common::context::Context;
 use crate::common::failure::{Exit, Failure, Outcome};
-use crate::common::follow::Follower;
-use crate::common::job_status::fetch;
-use crate::common::output::format::{count, job_name};
+use crate::common::output::format::job_name;
 use crate::common::output::{note, warn};
 use crate::common::target::{JobRef, ProjectFlag};
 use crate::deployments::manual_change::ManualChange;
+use crate::deployments::report;
 use crate::jobfile::compose::Application;
-use crate::jobs::graph::dependents_first;
 use crate::model::jobs::job::JobSpec;
 use crate::model::name::{JobId, ProjectName};
-use crate::view::jobs::job::{JobChanged, JobRow, JobState};
+use crate::view::jobs::job::{JobChanged, JobRow, JobState, StopReply, StopRequest};
 use crate::view::query::{ListJobs, StopJob};
 
 /// Flags of `orch stop`.
@@ -61,8 +58,6 @@ pub(crate) struct StopArgs {
 }
 
 pub(crate) async fn run(args: StopArgs, context: &Context) -> Outcome {
-    let mut changed = Vec::new();
-    let mut ids = Vec::new();
     let project = args.project.project().cloned().unwrap_or_default();
     let asked = if args.all && args.with_ended {
         jobs_in(&project, |_| true, context).await?.into_iter().map(|(id, _)| id).collect()
@@ -81,20 +76,10 @@ pub(crate) async fn run(args: StopArgs, context: &Context) -> Outcome {
         }
     }
     ManualChange::Stop.warn_of_sources(asked.clone(), context).await;
-    let mut nodes = Vec::new();
-    for id in dependents_first(asked, context).await {
-        if args.wait {
-            nodes.push(JobNodes::read(&id, context).await);
-        }
-        let query = StopJob { project: Some(id.project.to_string()), purge: args.purge };
-        let call = ApiCall::new(Method::DELETE, ["jobs", id.name.as_str()])
-            .query(&query)
-            .hint("orch status");
-        let job = context.client.json::<JobChanged>(call).await;
-        let job = job.map_err(|failure| failure.after(ids.iter().map(JobId::to_string)))?;
-        job.warnings.iter().for_each(|text| warn(&format!("job {id}: {text}")));
-        changed.push(job);
-        ids.push(id);
+    let StopReply { jobs: changed, follow } = stop(&asked, args.purge, context).await?;
+    for job in &changed {
+        let name = job_name(&job.project, &job.job);
+        job.warnings.iter().for_each(|text| warn(&format!("job {name}: {text}")));
     }
     context.output.value(&changed, || {
         let lines: Vec<_> = changed
@@ -110,10 +95,28 @@ pub(crate) async fn run(args: StopArgs, context: &Context) -> Outcome {
             .collect();
         lines.join("\n")
     })?;
-    if !args.wait {
+    if !args.wait || changed.is_empty() {
         return Ok(Exit::DONE);
     }
-    wait_for_jobs(&ids, args.purge, &nodes, "the jobs continue to stop", context).await
+    report::follow(&follow, None, context).await
+}
+
+/// Stops jobs, each before those that it depends on.
+pub(super) async fn stop(
+    ids: &[JobId],
+    purge: bool,
+    context: &Context,
+) -> Result<StopReply, Failure> {
+    if let [id] = ids {
+        let query = StopJob { project: Some(id.project.to_string()), purge };
+        let call = ApiCall::new(Method::DELETE, ["jobs", id.name.as_str()]).query(&query);
+        let mut job: JobChanged = context.client.json(call.hint("orch status")).await?;
+        return Ok(StopReply { follow: std::mem::take(&mut job.follow), jobs: vec![job] });
+    }
+    let request = StopRequest { jobs: ids.iter().map(JobId::to_string).collect(), purge };
+    // Each job is a log entry of its own.
+    let call = ApiCall::new(Method::POST, ["stops"]).without_timeout().json(&request)?;
+    context.client.json(call.hint("orch status")).await
 }
 
 /// The jobs of files that are not stopped, or all to purge; of Compose files, those of all profiles.
@@ -182,72 +185,4 @@ pub(super) async fn jobs_in(
         Ok((JobId { project: project.clone(), name: name? }, now(&row)))
     };
     rows.into_iter().filter(wanted).map(id).collect()
-}
-
-/// Waits until the jobs have stopped. Ctrl-C prints the `notice`.
-pub(super) async fn wait_until_stopped(ids: &[JobId], notice: &str, context: &Context) -> Outcome {
-    let mut nodes = Vec::new();
-    for id in ids {
-        nodes.push(JobNodes::read(id, context).await);
-    }
-    wait_for_jobs(ids, false, &nodes, notice, context).await
-}
-
-/// `nodes` are those of each job.
-async fn wait_for_jobs(
-    ids: &[JobId],
-    purge: bool,
-    nodes: &[JobNodes],
-    notice: &str,
-    context: &Context,
-) -> Outcome {
-    let mut follower = Follower::new("the stop", "orch status".to_owned())?;
-    notice.clone_into(&mut follower.notice);
-    for id in ids {
-        wait_for_job(id, purge, &mut follower, context).await?;
-    }
-    // The loss of a node may have ended any of the waits, so the nodes are read after the last one.
-    let rows = follower.interruptible(JobNodes::list(nodes, context)).await?;
-    for (id, nodes) in ids.iter().zip(nodes) {
-        let lost = nodes.lost(rows.as_deref());
-        if lost.is_empty() && context.output.is_text() {
-            note(&format!("{id} has stopped"));
-        }
-        for node in lost {
-            warn(&format!(
-                "{id} may still run on {node}, which is lost; it stops there when the agent \
-                 reconnects, or when you shut that host down"
-            ));
-        }
-    }
-    Ok(Exit::DONE)
-}
-
-async fn wait_for_job(
-    id: &JobId,
-    purge: bool,
-    follower: &mut Follower,
-    context: &Context,
-) -> Result<(), Failure> {
-    loop {
-        let status = match follower.poll(|| fetch(id, context)).await {
-            // Purged.
-            Err(failure) if failure.exit == Exit::NOT_FOUND => break,
-            status => status?,
-        };
-        match status.row.state {
-            // Until it is gone, a job of its name would return to the nodes of its data.
-            JobState::Stopped | JobState::Complete | JobState::Failed if purge => {}
-            // A batch job that ended before keeps its state.
-            JobState::Stopped | JobState::Complete | JobState::Failed => break,
-            JobState::Stopping => {}
-            _ => return Err(Failure::failed(format!("{id} was started again meanwhile"))),
-        }
-        let left = status.allocations.len();
-        if left > 0 {
-            let replicas = count(left as u64, "replica", "replicas");
-            follower.show(format!("{id}: waiting for {replicas} to stop"));
-        }
-    }
-    Ok(())
 }

@@ -10,22 +10,37 @@ use crate::common::client::ApiCall;
 use crate::common::context::Context;
 use crate::common::failure::{Exit, Failure};
 use crate::common::output::format::job_name;
-use crate::common::output::warn;
+use crate::common::output::{note, warn};
 use crate::common::target::ProjectFlag;
+use crate::deployments::progress::{self, WaitEnd};
 use crate::deployments::release::explain_lost_reply;
 use crate::jobfile::{Format, writer};
-use crate::jobs::compose::stop;
 use crate::jobs::job_file::JobFile;
+use crate::jobs::stop::stop;
 use crate::limits::{API_BODY_BYTES_MAX, RELEASE_JOBS_MAX};
 use crate::model::jobs::job::JobSpec;
 use crate::model::name::JobId;
-use crate::view::deployments::release::{PlannedRemoval, ReleaseFile, ReleasePlan, ReleaseRequest};
+use crate::model::time::Millis;
+use crate::view::deployments::release::{
+    NETWORK_IN_USE, PlannedRemoval, ReleaseFile, ReleasePlan, ReleaseRequest,
+};
+use crate::view::images::ImagePush;
 use crate::view::jobs::job::{SubmitReply, SubmittedJob};
 use crate::view::jobs::plan::PlanReply;
 use crate::view::query::{PlanQuery, PlanReleaseQuery, ProjectWrite, Submit};
 
-/// For names of pushed images, the config digest of each platform.
-pub(crate) type PushedDigests = BTreeMap<String, BTreeMap<String, String>>;
+/// What the server writes before the jobs, unless it refuses them; as in [`ReleaseRequest`].
+#[derive(Default)]
+pub(crate) struct Attachments {
+    pub(crate) secrets: BTreeMap<String, String>,
+    pub(crate) images: BTreeMap<String, Vec<ImagePush>>,
+}
+
+impl Attachments {
+    fn is_empty(&self) -> bool {
+        self.secrets.is_empty() && self.images.is_empty()
+    }
+}
 
 /// The files of one command, and how they are submitted.
 #[derive(Clone, Copy)]
@@ -37,30 +52,54 @@ pub(crate) struct Submission<'s> {
     pub(crate) atomic: bool,
     pub(crate) pull: bool,
     pub(crate) if_version: Option<u64>,
-    /// The exact images that the jobs get.
-    pub(crate) pushed: &'s PushedDigests,
+    pub(crate) accept_empty: bool,
+    pub(crate) attachments: &'s Attachments,
 }
 
 impl Submission<'_> {
+    /// Submits the jobs. If only a changed network is in the way, its services are stopped first, as
+    /// Compose does.
+    pub(crate) async fn send_stopping(
+        self,
+        timeout: Option<Millis>,
+        context: &Context,
+    ) -> Result<SubmitReply, Failure> {
+        let refusal = match self.send(context).await {
+            Err(failure) if failure.reason_code.as_deref() == Some(NETWORK_IN_USE) => failure,
+            other => return other,
+        };
+        let plans = Self { pull: false, ..self }.plan(context).await?.jobs;
+        let names = plans.iter().flat_map(|plan| &plan.stops_first);
+        let ids = Vec::from_iter(names.filter_map(|name| name.parse::<JobId>().ok()));
+        let names = Vec::from_iter(ids.iter().map(|id| id.name.as_str())).join(", ");
+        let change = refusal.message.split(',').next().unwrap_or_default();
+        note(&format!("{change}: stopping {names} to make it again"));
+        let waited =
+            progress::wait(&stop(&ids, false, context).await?.follow, timeout, context).await?;
+        if waited.end != WaitEnd::Decided {
+            let notice = "the services continue to stop; run the file again to start them";
+            return Err(Failure::new(waited.exit(), format!("{}; {notice}", waited.end.as_str())));
+        }
+        self.send(context).await
+    }
+
     /// Submits the jobs, and has those stopped that leave.
     pub(crate) async fn send(self, context: &Context) -> Result<SubmitReply, Failure> {
-        let call = ApiCall::new(Method::POST, ["releases"])
+        let mut call = ApiCall::new(Method::POST, ["releases"])
             .only_new(context.only_new)
             .query(&ProjectWrite { project: self.project.name() });
+        if !self.attachments.images.is_empty() {
+            call = call.with_timeout(crate::images::push::COPY_TIMEOUT);
+        }
         let reply = self.as_release(call.clone(), context).await.map_err(explain_lost_reply)?;
         if let Some(reply) = reply {
             return Ok(reply);
         }
-        let mut all = SubmitReply {
-            jobs: Vec::new(),
-            releases: Vec::new(),
-            stopped: Vec::new(),
-            left_undone: Vec::new(),
-        };
-        let query =
-            Submit { pull: self.pull, if_version: self.if_version, project: self.project.name() };
+        let mut all = SubmitReply::default();
+        let Self { pull, if_version, accept_empty, .. } = self;
+        let query = Submit { pull, if_version, accept_empty, project: self.project.name() };
         for file in in_dependency_order(self.files) {
-            let call = if self.pushed.is_empty() {
+            let call = if self.attachments.is_empty() {
                 ApiCall::new(Method::POST, ["jobs"])
                     .only_new(context.only_new)
                     .query(&query)
@@ -75,10 +114,14 @@ impl Submission<'_> {
             all.jobs.extend(reply.jobs);
             all.releases.extend(reply.releases);
             all.left_undone.extend(reply.left_undone);
+            all.images.extend(reply.images);
+            all.secrets.extend(reply.secrets);
+            all.follow.extend(reply.follow);
         }
-        for id in self.removes {
-            stop(id, context).await.map_err(|failure| failure.after(names(&all.jobs)))?;
-            all.stopped.push(id.to_string());
+        if !self.removes.is_empty() {
+            let stopped = stop(self.removes, false, context).await;
+            stopped.map_err(|failure| failure.after(names(&all.jobs)))?;
+            all.stopped.extend(self.removes.iter().map(JobId::to_string));
         }
         all.left_undone.retain(|id| !all.stopped.contains(id));
         Ok(all)
@@ -112,7 +155,7 @@ impl Submission<'_> {
         };
         let mut jobs = Vec::new();
         for file in self.files {
-            let call = if self.pushed.is_empty() {
+            let call = if self.attachments.is_empty() {
                 ApiCall::new(Method::POST, ["plan"])
                     .query(&query)
                     .body(file.text.clone(), file.format.content_type())
@@ -168,12 +211,14 @@ impl Submission<'_> {
             removes: self.removes.iter().map(ToString::to_string).collect(),
             atomic: self.atomic,
             pull: self.pull,
-            pushed: self.pushed.clone(),
-            if_version: None,
+            accept_empty: self.accept_empty,
+            secrets: self.attachments.secrets.clone(),
+            images: self.attachments.images.clone(),
+            ..ReleaseRequest::default()
         }
     }
 
-    /// One file by itself, for the routes of releases: only they take pushed images.
+    /// One file by itself, for the routes of releases: only they take attachments.
     fn request_for(self, file: &JobFile) -> ReleaseRequest {
         let alone = Submission { files: std::slice::from_ref(file), removes: &[], ..self };
         ReleaseRequest { if_version: self.if_version, ..alone.request() }
@@ -181,7 +226,7 @@ impl Submission<'_> {
 }
 
 /// The refusal of a release that can't be atomic.
-pub(super) fn refuse_atomic(why: &str) -> Failure {
+fn refuse_atomic(why: &str) -> Failure {
     Failure::new(Exit::REFUSED, format!("the release can't be atomic: {why}; nothing was changed"))
         .hint("the same without --atomic, and without atomic under x-orch")
 }

@@ -311,7 +311,8 @@ pub(super) async fn submit_job(
         Some(ExistingJob::Skip) => return Ok(SubmitOutcome::Unchanged),
         Some(ExistingJob::Update { version }) => (job.file, Some(*version)),
     };
-    let query = Submit { pull: false, if_version, project: Some(job.spec.project.to_string()) };
+    let project = Some(job.spec.project.to_string());
+    let query = Submit { if_version, project, ..Submit::default() };
     let call = ApiCall::new(Method::POST, ["jobs"])
         .query(&query)
         .body(file.to_owned(), "application/yaml");

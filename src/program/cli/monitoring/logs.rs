@@ -126,6 +126,7 @@ impl LogsTarget {
             r#where,
             before,
             after,
+            hide_values,
             ..
         } = query.clone();
         match self {
@@ -144,6 +145,7 @@ impl LogsTarget {
                     r#where,
                     before,
                     after,
+                    hide_values,
                 };
                 ApiCall::get(["allocations", id.to_string().as_str(), "logs"])
                     .query(&query)
@@ -224,6 +226,7 @@ pub(crate) async fn run(args: LogsArgs, context: &Context) -> Outcome {
         ignore_case: args.ignore_case,
         r#where: Some(args.fields.join(",")).filter(|fields| !fields.is_empty()),
         ended_since: None,
+        hide_values: false,
     };
     let mut seen = LineDeduplicator::default();
     let began = Time(context.output.now).to_string();
@@ -377,14 +380,41 @@ pub(crate) async fn last_lines(
         project: Some(id.project.to_string()),
         version: Some(version),
         tail: Some(tail),
+        hide_values: true,
         ..JobLogs::default()
     };
     read_last(&LogsTarget::Job(id.clone()), &query, tail, context).await
 }
 
+/// Passes on all lines that a version of a job has printed, and with `follow` also new ones.
+pub(crate) async fn for_each_line(
+    id: &JobId,
+    version: u64,
+    follow: bool,
+    mut each: impl FnMut(String),
+    context: &Context,
+) -> Result<(), Failure> {
+    let project = Some(id.project.to_string());
+    let query = JobLogs {
+        project,
+        version: Some(version),
+        follow,
+        hide_values: true,
+        ..JobLogs::default()
+    };
+    let mut lines = log_stream::open(LogsTarget::Job(id.clone()).call(&query), context).await?;
+    while let Some(text) = lines.next().await? {
+        match serde_json::from_str::<LogLine>(&text) {
+            Ok(line) if line.error.is_none() && line.note.is_none() => each(line.line),
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
 /// The last lines that an allocation printed; empty if they can't be read.
 pub(crate) async fn last_lines_of(alloc: AllocId, tail: u32, context: &Context) -> Vec<String> {
-    let query = JobLogs { tail: Some(tail), ..JobLogs::default() };
+    let query = JobLogs { tail: Some(tail), hide_values: true, ..JobLogs::default() };
     read_last(&LogsTarget::Allocation(alloc), &query, tail, context).await
 }
 

@@ -128,6 +128,7 @@ async fn wait_until_empty(node: &NodeName, context: &Context) -> Outcome {
     let mut unmoved: Vec<String> = Vec::new();
     let mut stopped: Vec<String> = Vec::new();
     let mut warned = BTreeSet::new();
+    let mut shown = BTreeSet::new();
     loop {
         let status = follower.poll(|| fetch(node, context)).await?;
         let Some(drain) = &status.drain else {
@@ -145,9 +146,11 @@ async fn wait_until_empty(node: &NodeName, context: &Context) -> Outcome {
         if left.is_empty() && drain.volumes.is_empty() {
             return report_result(node, &status, &stopped, context);
         }
-        let now = format!("{} left on {node}:\n{}", left.len(), lines(&left))
-            + &volume_lines(&drain.volumes);
-        follower.show(now.trim_end().to_owned());
+        let all = lines(&left) + &volume_lines(&drain.volumes);
+        let new = Vec::from_iter(all.lines().filter(|line| shown.insert((*line).to_owned())));
+        if !new.is_empty() {
+            follower.show(format!("{} left on {node}:\n{}", left.len(), new.join("\n")));
+        }
         if drain.volumes.iter().all(|volume| volume.to.is_none()) {
             check_volumes(node, &drain.volumes)?;
         }

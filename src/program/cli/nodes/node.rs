@@ -167,9 +167,9 @@ async fn remove(mut nodes: Vec<NodeName>, context: &Context) -> Result<(), Failu
             let Some(record) = &volume.record else { continue };
             let which = if record.only_copy { "the only" } else { "a" };
             crate::common::output::warn(&format!(
-                "{node} had {which} copy of volume {}, and jobs that need it wait; {}",
-                volume.name,
-                record.warning.as_deref().unwrap_or_default()
+                "{node} had {which} copy of volume {}, and jobs that need it wait; to continue: orch \
+                 volume recover -p {}",
+                volume.name, volume.project
             ));
         }
     }

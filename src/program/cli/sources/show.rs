@@ -52,15 +52,10 @@ pub(super) fn section(headers: &[&str], rows: Vec<Vec<Cell>>, output: &Output) -
 }
 
 pub(super) fn summary(row: &SourceRow) -> String {
-    let SourceRow { project, name, state, message, .. } = row;
-    printable(&if search::begins_with_state(message, state.as_str()) {
-        format!("source {project}/{name} {message}")
-    } else {
-        format!("source {project}/{name} {state}: {message}")
-    })
+    printable(&row.summary())
 }
 
-fn problem_line(problem: &SourceProblem) -> String {
+pub(super) fn problem_line(problem: &SourceProblem) -> String {
     format!("  {}\n", printable(&problem.text))
 }
 

@@ -6,7 +6,7 @@ use reqwest::Method;
 use super::lookup::{VolumeRuntime, VolumeScope};
 use super::volume_name;
 use crate::common::client::ApiCall;
-use crate::common::confirm::{confirm, is_interactive};
+use crate::common::confirm::confirm;
 use crate::common::context::Context;
 use crate::common::failure::Failure;
 use crate::common::output::format::printable;
@@ -69,7 +69,7 @@ pub(super) async fn run(args: UseArgs, context: &Context) -> Result<(), Failure>
         ApiCall::new(Method::POST, ["volumes", &volume.name, "use"]).query(&query).json(&request)
     };
     let mut shown = Vec::new();
-    if !args.dry_run && !args.yes && is_interactive(context) {
+    if !args.dry_run && !args.yes {
         let plan: VolumeChoice = context.client.json(call(true)?.without_timeout()).await?;
         if plan.leaves_newer_writes {
             note(&describe(&plan, true));

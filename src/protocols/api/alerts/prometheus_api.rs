@@ -14,7 +14,7 @@ use crate::http::reply::ProblemResponse;
 use crate::http::routes::{Route, route};
 use crate::model::alerts::alert::{Alert, Rule};
 use crate::model::time::Millis;
-use crate::query::access::passwords::{ReportRedactor, redactor_for};
+use crate::query::access::values::{ReportRedactor, redactor_for};
 use crate::server::alerts::BUILTIN_INTERVAL;
 use crate::server::alerts::builtin::RULES;
 use crate::state::State as ClusterState;
@@ -31,8 +31,8 @@ fn seconds(time: Millis) -> f64 {
     time.as_duration().as_secs_f64()
 }
 
-fn alert(state: &ClusterState, alert: &Alert, redactor: &ReportRedactor) -> Value {
-    let alert = redactor.shown_alert(state, alert);
+fn alert(alert: &Alert, redactor: &ReportRedactor) -> Value {
+    let alert = redactor.shown_alert(alert);
     let value = if alert.value.is_empty() { "1" } else { alert.value.as_str() };
     json!({
         "labels": alert.labels, "annotations": alert.annotations, "state": alert.state(),
@@ -69,7 +69,7 @@ fn groups(
             value["keepFiringFor"] = json!(seconds(rule.keep_firing_for));
             value["annotations"] = json!(rule.annotations);
             value["alerts"] = if wants("exclude_alerts", "false") {
-                alerts.into_iter().map(|one| alert(state, one, redactor)).collect()
+                alerts.into_iter().map(|one| alert(one, redactor)).collect()
             } else {
                 json!([])
             };
@@ -114,7 +114,7 @@ pub(super) async fn prometheus_alerts(
     let redactor = redactor_for(&caller);
     let state = context.newest().await?.state;
     Ok(blocking(&context, move || {
-        let alerts = visible(&state, &scope).into_values().map(|one| alert(&state, one, &redactor));
+        let alerts = visible(&state, &scope).into_values().map(|one| alert(one, &redactor));
         success("alerts", &alerts.collect::<Vec<_>>())
     })
     .await?)

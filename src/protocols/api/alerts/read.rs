@@ -14,7 +14,7 @@ use crate::model::alerts::alert::{Alert, Rule, RuleFile, RuleGroup, SEVERITY, bu
 use crate::model::alerts::notification::Suppression;
 use crate::model::name::ProjectName;
 use crate::model::time::Timestamp;
-use crate::query::access::passwords::{ReportRedactor, redactor_for};
+use crate::query::access::values::{ReportRedactor, redactor_for};
 use crate::server::alerts::builtin::{BuiltinRule, RULES};
 use crate::state::State as ClusterState;
 use crate::view::Page;
@@ -40,7 +40,7 @@ fn row(state: &ClusterState, alert: &Alert, now: Timestamp, redactor: &ReportRed
         ),
         None => (None, String::new()),
     };
-    let shown = redactor.shown_alert(state, alert);
+    let shown = redactor.shown_alert(alert);
     AlertRow { silence, suppressed, ..AlertRow::from(&shown) }
 }
 

@@ -145,11 +145,7 @@ pub(super) async fn write_secret(
     check_exists(&context, &caller, &id.project).await?;
     caller.audit.describe(json!({ "project": id.project, "secret": id.name.as_str() }));
     let before = context.consensus.views().borrow().state.clone();
-    if let Some((_, job)) =
-        before.users_of(&id).find(|(_, job)| job.password_secrets().any(|name| *name == id.name))
-    {
-        check_password_file(&id, &value, job)?;
-    }
+    check_value(&before, &id, &value)?;
     let written = context.vault.put(&id, &value, caller.name(), caller.only_new).await?;
     caller.audit.describe(json!({ "version": written.version, "changed": written.changed }));
     let secret = ValueId::Secret(&id);
@@ -177,6 +173,17 @@ pub(super) async fn write_secret(
     let version = written.version;
     let changed = written.changed;
     Ok(Json(SecretWritten { version, changed, restarted, signalled, deployments }))
+}
+
+/// Refuses a value that a job can't use as its password file.
+pub(crate) fn check_value(
+    state: &ClusterState,
+    id: &SecretId,
+    value: &[u8],
+) -> Result<(), Problem> {
+    let mut users = state.users_of(id).map(|(_, job)| job);
+    let user = users.find(|job| job.password_secrets().any(|name| *name == id.name));
+    user.map_or(Ok(()), |job| check_password_file(id, value, job))
 }
 
 /// Removes a secret with all its versions, unless a job takes it.

@@ -19,7 +19,9 @@ use crate::control::{Caller, Context, Problem, blocking, only_project, project};
 use crate::http::extract::{IdempotencyKey, Params, PathParam, SizedJsonBody};
 use crate::http::reply::{Indexed, ProblemResponse};
 use crate::http::routes::{Route, route};
+use crate::jobfile::compose::pasted::PastedFile;
 use crate::jobs::plan::plan_submission;
+use crate::jobs::submit::first_writes::FirstWrites;
 use crate::jobs::submit::{JobFileBody, JobSubmission, submit};
 use crate::limits::{RELEASE_FILES_BYTES_MAX, RELEASE_JOBS_MAX};
 use crate::model::access::{Kind, Permission, Verb};
@@ -27,7 +29,7 @@ use crate::model::deployments::release::ReleaseId;
 use crate::model::images::image::normalized;
 use crate::model::images::pushed::{BlobDigest, PushedImage};
 use crate::model::name::{JobId, ProjectName};
-use crate::query::access::passwords::redactor_for;
+use crate::query::access::values::redactor_for;
 use crate::query::deployments::release;
 use crate::state::Rejected;
 use crate::state::deployments::releases::UndoRefusal;
@@ -96,8 +98,11 @@ async fn read_request(
     if ask.files.is_empty() {
         return Err(Problem::invalid("files is empty; add a job file, or stop jobs one by one"));
     }
-    let ReleaseRequest { atomic, pull, if_version, .. } = ask;
-    let mut all = JobSubmission { atomic, pull, if_version, bytes, ..Default::default() };
+    let ReleaseRequest { atomic, pull, if_version, accept_empty, .. } = ask;
+    let mut all =
+        JobSubmission { atomic, pull, if_version, accept_empty, bytes, ..Default::default() };
+    all.first = FirstWrites::prepare(context, caller, ask.secrets, ask.images, bytes).await?;
+    all.pushed.extend(all.first.pushed());
     for (name, digests) in ask.pushed {
         let invalid = |why: String| Problem::invalid(format!("pushed: image {name}: {why}"));
         if digests.is_empty() {
@@ -116,8 +121,9 @@ async fn read_request(
             detail: format!("{}: {}", file.name, problem.detail),
             ..problem
         };
-        let (jobs, ignored) = match compose::read(context, caller, &file).await.map_err(in_file)? {
-            Some(application) => {
+        let (jobs, ignored) = match compose::read(context, &file).await.map_err(in_file)? {
+            Some(PastedFile { application, missing }) => {
+                all.missing.extend(missing);
                 all.atomic |= application.atomic;
                 let mut notes = vec![application.notes];
                 notes.resize(application.jobs.len(), Vec::new());

@@ -192,31 +192,51 @@ pub(super) async fn push_image(
     SizedJsonBody(ask, bytes): SizedJsonBody<ImagePush>,
 ) -> Result<Json<PushedImageView>, ProblemResponse> {
     let project = project(query.project.as_deref())?;
+    let push = prepare_push(&context, &caller, &project, ask, bytes).await?;
+    context.propose(&caller, key, push.command).await?;
+    Ok(Json(push.reply))
+}
+
+/// A push whose files are stored, and that has yet to set its name.
+#[derive(Debug)]
+pub(crate) struct PreparedPush {
+    pub(crate) command: Command,
+    pub(crate) image: PushedImage,
+    pub(crate) reply: PushedImageView,
+}
+
+/// Checks a push and stores its configs, which changes nothing that runs.
+pub(crate) async fn prepare_push(
+    context: &Context,
+    caller: &Caller,
+    project: &ProjectName,
+    ask: ImagePush,
+    bytes: usize,
+) -> Result<PreparedPush, Problem> {
     let ImagePush { name, configs } = ask;
     check_name(&name).map_err(|why| Problem::invalid(why.to_string()))?;
     let name = normalized(&name);
     let configs = context.work.parse(bytes, move || parse_configs(&configs)).await??;
-    let (files, state) = prepare(&context, &caller, &project).await?;
-    let jobs = users(&context, &caller, state.clone(), &project, &name).await?;
-    store_configs(files, &project, &configs).await?;
+    let (files, state) = prepare(context, caller, project).await?;
+    let jobs = users(context, caller, state.clone(), project, &name).await?;
+    store_configs(files, project, &configs).await?;
     let image = PushedImage(configs.iter().map(|(of, one)| (of.clone(), one.digest)).collect());
     let mut warnings = pushed::warnings(&state, &image);
-    if let Some(images) = state.pushed_images().project(&project) {
+    if let Some(images) = state.pushed_images().project(project) {
         warnings.extend(pushed::earlier_image_warning(images, &name, &image));
     }
-    warnings.extend(still_lost(files, &state, &project, &name, &jobs).await);
+    warnings.extend(still_lost(files, &state, project, &name, &jobs).await);
     let reply = PushedImageView {
         project: project.to_string(),
         name: name.clone(),
         digests: pushed::digests(&image),
-        is_changed: state.pushed_images().named(&project, &name) != Some(&image),
+        is_changed: state.pushed_images().named(project, &name) != Some(&image),
         jobs: jobs.iter().map(|job| job.name.to_string()).collect(),
         warnings,
     };
     let images = configs.into_values().map(|one| (one.digest, one.manifest)).collect();
-    let command = Command::from(ImageChange::Put { project, name, images });
-    context.propose(&caller, key, command).await?;
-    Ok(Json(reply))
+    let command = Command::from(ImageChange::Put { project: project.clone(), name, images });
+    Ok(PreparedPush { command, image, reply })
 }
 
 /// The warnings for those of the jobs whose current version has a lost image under the name.

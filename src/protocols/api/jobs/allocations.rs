@@ -8,7 +8,7 @@ use crate::http::extract::{ListScope, Params, PathParam};
 use crate::http::reply::{Indexed, ProblemResponse};
 use crate::http::routes::{Route, route};
 use crate::model::name::{AllocId, JobId, JobName, NodeName};
-use crate::query::access::passwords::redactor_for;
+use crate::query::access::values::redactor_for;
 use crate::query::allocations::allocation::{
     AllocationEntry, AllocationKey, RowBuilder, entries, status,
 };

@@ -24,7 +24,6 @@ use crate::http::extract::Params;
 use crate::http::reply::{Indexed, ProblemResponse};
 use crate::http::routes::{Route, route};
 use crate::images::{self, ImageChanges};
-use crate::jobfile::passwords::Passwords;
 use crate::limits::PLAN_ROUNDS_MAX;
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::configuration::secret::SecretId;
@@ -36,7 +35,8 @@ use crate::model::name::JobId;
 use crate::model::projects::policy::ScanVerdict;
 use crate::model::time::{Millis, Timestamp};
 use crate::planner::{GROUP_PLACEMENT_DELAY, PlanInputs, PlanScope, plan};
-use crate::query::access::passwords::{self, PlanPasswords};
+use crate::query::access::{diff, values};
+use crate::query::admission::{changed_networks, lost_data};
 use crate::query::jobs::job::{unplaced, warnings};
 use crate::query::jobs::start_plan;
 use crate::query::runs::warnings as workflow_warnings;
@@ -97,17 +97,18 @@ pub(crate) async fn plan_submission(
             check_exists(context, caller, &spec.project).await?;
         }
     }
-    let view = context.view(consistency).await?;
-    let shown = if show_passwords {
-        for spec in &submission.jobs {
-            passwords::require_permission(caller, &spec.id())?;
-        }
-        PlanPasswords::Shown
-    } else {
-        PlanPasswords::hidden(&view.state, &submission.jobs)
-    };
+    let consistency =
+        if submission.first.is_empty() { consistency } else { ConsistencyChoice::Linearizable };
+    let mut view = context.view(consistency).await?;
+    view.state = submission.first.applied_to(&view.state)?;
+    if show_passwords {
+        submission
+            .jobs
+            .iter()
+            .try_for_each(|spec| values::require_permission(caller, &spec.id()))?;
+    }
     for (spec, ignored) in submission.jobs.iter_mut().zip(&mut submission.ignored) {
-        ignored.extend(passwords::keep_stored(caller, &view.state, spec)?);
+        ignored.extend(values::keep_stored(caller, &view.state, spec)?);
     }
     crate::control::admission::fill_hidden(caller, &view.state, &mut submission.jobs)?;
     keep_directory_volumes(&view.state, &mut submission.jobs);
@@ -129,15 +130,30 @@ pub(crate) async fn plan_submission(
     let planned = work_queues::read(&context.work.dry_runs, timeout, move |cancellation| {
         let reach = ProxyReach::new(&reports, &state, cluster_time);
         let cancellation = cancellation.clone();
-        let mut copy =
-            DryRun { state: state.clone(), now, cancellation, caller: reader, passwords: shown };
+        let mut copy = DryRun {
+            state: state.clone(),
+            now,
+            cancellation,
+            caller: reader,
+            with_values: show_passwords,
+        };
+        let networks = changed_networks(&state, &request.jobs, request.is_conditional())?;
         let mut all = copy.plan_all(&request, &changes)?;
         for (plan, spec) in all.jobs.iter_mut().zip(&request.jobs) {
-            plan.warnings.extend(rename_warnings(&copy.caller, &state, spec, &request.jobs));
             plan.warnings.extend(reach.of_job(spec));
         }
         if let Some(first) = all.jobs.first_mut() {
             first.warnings.extend(request.removal_warnings(&state, cluster_time));
+            let losses = lost_data(&copy.caller, &state, &request.jobs).into_iter();
+            first
+                .warnings
+                .extend(losses.map(|loss| format!("{loss}; a submission needs --accept-empty")));
+            for network in networks {
+                let names = Vec::from_iter(network.members.iter().map(|id| id.name.as_str()));
+                let names = names.join(", ");
+                first.warnings.push(format!("{network}: would stop {names} to make it again"));
+                first.stops_first.extend(network.members.iter().map(JobId::to_string));
+            }
         }
         let tasks = node_images::tasks(&copy.caller, &copy.state, &request.jobs, &all.jobs);
         Ok((all, tasks))
@@ -184,14 +200,7 @@ pub(super) async fn plan_volumes(
     check_jobs(&caller, &state, Verb::Read, &specs)?;
     keep_directory_volumes(&state, &mut specs);
     check_directories(&state, &specs)?;
-    let warnings = blocking(&context, move || {
-        let mut all = Vec::new();
-        for spec in &specs {
-            all.extend(unused_data::of_version(&state, spec));
-            all.extend(rename_warnings(&caller, &state, spec, &specs));
-        }
-        all
-    });
+    let warnings = blocking(&context, move || lost_data(&caller, &state, &specs));
     Ok(Indexed(view.applied_index, VolumePlanReply { warnings: warnings.await? }))
 }
 
@@ -228,24 +237,6 @@ pub(super) async fn plan_start(
     Ok(Indexed(view.applied_index, planned.await?))
 }
 
-/// The warnings for a job that may be a renamed one, as far as the caller may see the former one.
-pub(super) fn rename_warnings(
-    caller: &Caller,
-    state: &ClusterState,
-    spec: &JobSpec,
-    file: &[JobSpec],
-) -> Vec<String> {
-    // Equal variables are evidence for a rename, so a warning could confirm a guessed password.
-    let verb = if Passwords::of([spec]).is_empty() { Verb::Read } else { Verb::Write };
-    let mut spec = spec.clone();
-    if verb == Verb::Write && !passwords::may_see(caller, &spec.id()) {
-        spec.each_part(|part| part.tasks.iter_mut().for_each(|task| task.environment.clear()));
-    }
-    unused_data::of_new_job(state, &spec, file, &|project| {
-        caller.may(Permission::new(verb, Kind::Job), Some(project))
-    })
-}
-
 /// Plans a command that makes `spec` the next version of a stored job.
 pub(crate) async fn plan_change(
     context: &Context,
@@ -264,8 +255,8 @@ pub(crate) async fn plan_change(
         let before = state.job(&spec.id()).cloned();
         let of_proxies = ProxyReach::new(&reports, &state, cluster_time).of_job(&spec);
         let said = [warnings(&state, &spec), of_proxies].concat();
-        let passwords = PlanPasswords::hidden(&state, &[]);
-        let mut copy = DryRun { state, now, cancellation: cancellation.clone(), caller, passwords };
+        let mut copy =
+            DryRun { state, now, cancellation: cancellation.clone(), caller, with_values: false };
         copy.plan_command(command, spec, before.as_ref(), said)
     });
     planned.await
@@ -277,7 +268,7 @@ struct DryRun {
     now: Timestamp,
     cancellation: Cancellation,
     caller: Caller,
-    passwords: PlanPasswords,
+    with_values: bool,
 }
 
 impl DryRun {
@@ -427,7 +418,7 @@ impl DryRun {
             version_now: before.as_ref().map_or(0, |job| job.current().version),
             version_then: version,
             in_place,
-            changes: self.passwords.changes(&self.caller, stored, &spec),
+            changes: diff::of_jobs(stored, &spec, self.with_values),
             placements: outcome.placements,
             stops: outcome.stops,
             unplaced: match outcome.unplaced {
@@ -437,6 +428,7 @@ impl DryRun {
             warnings: said,
             new_volumes: Vec::new(),
             images: Vec::new(),
+            stops_first: Vec::new(),
         })
     }
 
@@ -615,8 +607,8 @@ mod tests {
         let state = ClusterState::newest();
         let cancellation = Cancellation::default();
         let caller = Caller::internal(None, Vec::new());
-        let passwords = PlanPasswords::Shown;
-        let mut copy = DryRun { state, now: Timestamp(1), cancellation, caller, passwords };
+        let mut copy =
+            DryRun { state, now: Timestamp(1), cancellation, caller, with_values: false };
         assert_eq!(copy.plan_job(&spec, &[], None).unwrap().action, "create");
         copy.cancellation.cancel();
         assert_eq!(copy.run(&spec).err().unwrap().code, "timeout");

@@ -1,6 +1,7 @@
 //! `POST /v1/jobs`, and what it shares with `POST /v1/releases`: the checks and warnings of submitted
 //! job files.
 
+pub(crate) mod first_writes;
 pub(super) mod migrations;
 mod propose;
 
@@ -11,8 +12,8 @@ use axum::body::Bytes;
 use axum::extract::{FromRequest, Request, State};
 use axum::{Extension, Json};
 
+use self::first_writes::FirstWrites;
 use self::propose::JobProposal;
-use super::plan::rename_warnings;
 use crate::configuration::value_changes::may_read;
 use crate::control::admission::{MissingSecret, admit, keep_directory_volumes};
 use crate::control::{Caller, Context, Problem, project};
@@ -29,6 +30,8 @@ use crate::model::name::{JobId, ProjectName};
 use crate::model::projects::policy::{self, Policy};
 use crate::model::time::Timestamp;
 use crate::model::values::text::decode;
+use crate::query::access::diff;
+use crate::query::admission::{check_data, check_networks};
 use crate::query::deployments::release;
 use crate::query::images::pushed;
 use crate::query::jobs::job::warnings;
@@ -40,6 +43,7 @@ use crate::server::ProxyReach;
 use crate::server::alerts::read_rule_file;
 use crate::state::State as ClusterState;
 use crate::state::jobs::dependencies::cycle_message;
+use crate::view::jobs::follow::{Follow, FollowedRelease, FollowedVersion, VersionGoal};
 use crate::view::jobs::job::{SubmitReply, SubmittedJob};
 use crate::view::query::{ConsistencyChoice, Submit, WriteHeaders};
 
@@ -160,6 +164,10 @@ pub(crate) struct JobSubmission {
     /// The exact images of pushed names, by their normalized form.
     pub(crate) pushed: BTreeMap<String, PushedImage>,
     pub(crate) if_version: Option<u64>,
+    pub(crate) accept_empty: bool,
+    /// What the jobs of pasted files lack.
+    pub(crate) missing: BTreeMap<JobId, jobfile::MissingValues>,
+    pub(crate) first: FirstWrites,
     /// The size of the request.
     pub(crate) bytes: usize,
 }
@@ -179,6 +187,11 @@ impl JobSubmission {
 
     pub(crate) fn is_release(&self) -> bool {
         self.jobs.len() > 1 || !self.removes.is_empty() || self.atomic
+    }
+
+    /// Whether the cluster may refuse or undo it after its services were stopped for it.
+    pub(super) fn is_conditional(&self) -> bool {
+        self.atomic || self.if_version.is_some()
     }
 
     /// Refuses a caller that lacks `verb` for a job that leaves.
@@ -216,7 +229,8 @@ pub(super) async fn submit_jobs(
 ) -> Result<Json<SubmitReply>, ProblemResponse> {
     let of_file =
         JobSubmission::of_file(&context, file, project(query.project.as_deref())?).await?;
-    let submission = JobSubmission { pull: query.pull, if_version: query.if_version, ..of_file };
+    let Submit { pull, if_version, accept_empty, .. } = query;
+    let submission = JobSubmission { pull, if_version, accept_empty, ..of_file };
     Ok(Json(submit(&context, &caller, key, submission).await?))
 }
 
@@ -229,17 +243,23 @@ struct JobPreview {
 fn preview(
     caller: &Caller,
     state: &ClusterState,
-    jobs: &[JobSpec],
+    submission: &JobSubmission,
 ) -> Result<Vec<JobPreview>, Problem> {
+    let mut jobs = submission.jobs.clone();
+    keep_directory_volumes(state, &mut jobs);
+    let jobs = &jobs;
     if let Some(circle) = state.find_cycle(&Vec::from_iter(jobs)) {
         return Err(Problem::invalid(cycle_message(&circle)));
     }
+    let mut accepted =
+        check_data(caller, state, jobs, &submission.missing, submission.accept_empty)?;
+    check_networks(state, jobs, submission.is_conditional())?;
     let of_job = |job: &JobSpec| JobPreview {
         warnings: [
             workflow_warnings::warnings(state, job, jobs),
             networks::warnings(state, job, jobs),
             volume_warnings::warnings(state, job, jobs),
-            rename_warnings(caller, state, job, jobs),
+            std::mem::take(&mut accepted),
             migrations::old_image_warnings(caller, state, job, jobs),
         ]
         .concat(),
@@ -263,17 +283,22 @@ pub(crate) async fn submit(
             || job.secrets().next().is_some()
             || job.workflow.is_some()
             || job.is_compose()
+            || job.all_tasks().any(|task| !task.volumes.is_empty())
+            || state.job(&job.id()).is_some_and(|stored| stored.spec().has_local_data())
             || migrations::is_needed_batch(&state, job)
             || images::depends_on_pushes(&state, job)
     };
     let needs_newest = submission.is_release()
         || submission.pull
         || !submission.pushed.is_empty()
+        || !submission.first.is_empty()
         || !caller.may_all()
         || submission.jobs.iter().any(takes);
     if needs_newest {
         state = context.newest().await?.state;
     }
+    let before = state;
+    let state = submission.first.applied_to(&before)?;
     let submission = Arc::new(submission);
     let jobs = &submission.jobs;
     let admitted = admit(context, caller, &state, jobs.clone(), MissingSecret::Refuse).await?;
@@ -286,9 +311,8 @@ pub(crate) async fn submit(
     let previews = {
         let caller = caller.clone();
         let state = state.clone();
-        let mut jobs = jobs.clone();
-        keep_directory_volumes(&state, &mut jobs);
-        context.work.parse(bytes, move || preview(&caller, &state, &jobs)).await??
+        let submission = submission.clone();
+        context.work.parse(bytes, move || preview(&caller, &state, &submission)).await??
     };
     let of_removals = submission.removal_warnings(&state, context.consensus.state_time());
     let images =
@@ -298,13 +322,27 @@ pub(crate) async fn submit(
         updated.map(|(job, images)| job.with_image_update(images.effective())).collect();
     let proposal =
         JobProposal { context, caller, key, submission: submission.clone(), admitted: &admitted };
-    let mut proposed = proposal.run(state.clone()).await?;
+    let mut reply = SubmitReply::default();
+    let written = async {
+        if !submission.first.is_empty() {
+            proposal.rehearse(true).await?;
+            submission.first.write(context, caller, &mut reply).await?;
+        }
+        proposal.run(state.clone()).await
+    };
+    let written = written.await;
+    let mut proposed = FirstWrites::record(caller, &reply, written)?;
+    let is_update = proposed.jobs.iter().any(|(id, job)| job.changed && before.job(id).is_some());
+    // The write is applied, so that the request must not look refused.
+    let newest = if is_update { context.newest().await.ok() } else { None };
+    let after = newest.map_or_else(|| state.clone(), |view| view.state);
     let named = Vec::from_iter(proposed.jobs.keys().chain(&submission.removes).cloned());
     let left = removals_left(context, caller, &state, &named).await;
     let mut of_all = [proposed.warnings, of_removals].concat();
     of_all.extend(left.iter().map(|(id, number)| release::left_undone_warning(id, *number)));
     let now = context.consensus.state_time();
     let mut submitted = Vec::with_capacity(admitted.len());
+    let mut follow = Vec::new();
     for (i, known) in previews.into_iter().enumerate() {
         let spec = Arc::clone(&admitted[i]);
         let Some(mut job) = proposed.jobs.remove(&spec.id()) else {
@@ -316,11 +354,29 @@ pub(crate) async fn submit(
             let stored = newest.job(&spec.id());
             job.warnings.extend(stored.and_then(|it| pushed::outdated_warning(&newest, it)));
         }
+        let id = spec.id();
+        let versions = before.job(&id).zip(after.job(&id).and_then(|it| it.version(job.version)));
+        let changes = match versions {
+            Some((old, new)) if job.changed && may_read(caller, &id) => {
+                diff::of_jobs(Some(old.spec()), &new.spec, false)
+            }
+            _ => Vec::new(),
+        };
+        let has_new_version =
+            before.job(&id).is_some_and(|old| old.current().version < job.version);
+        let awaited = FollowedVersion {
+            job: id.to_string(),
+            version: job.version,
+            goal: VersionGoal::Submitted,
+        };
+        // Workflows are never up: they have runs.
+        follow.extend(spec.workflow.is_none().then_some(awaited));
         submitted.push(SubmittedJob {
             project: spec.project.to_string(),
             job: spec.name.to_string(),
             version: job.version,
             changed: job.changed,
+            restarted: has_new_version && !job.changed,
             warnings: [
                 std::mem::take(&mut of_all),
                 submission.ignored[i].clone(),
@@ -332,14 +388,24 @@ pub(crate) async fn submit(
             ]
             .concat(),
             new_volumes: known.new_volumes,
+            changes,
             image_changes: if job.changed { images[i].changes.clone() } else { Vec::new() },
         });
     }
+    let mut named = BTreeSet::from_iter(named);
+    let others = std::mem::take(&mut reply.follow.jobs).into_iter();
+    follow.extend(others.filter(|one| one.job.parse().is_ok_and(|id| named.insert(id))));
+    let releases = proposed.releases.iter().map(|release| FollowedRelease {
+        project: release.project.clone(),
+        number: release.number,
+    });
     Ok(SubmitReply {
         jobs: submitted,
+        follow: Follow { jobs: follow, releases: releases.collect(), ..Follow::default() },
         releases: proposed.releases,
         stopped: proposed.stopped,
         left_undone: left.iter().map(|(id, _)| id.to_string()).collect(),
+        ..reply
     })
 }
 

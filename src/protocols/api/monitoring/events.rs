@@ -27,7 +27,7 @@ use crate::http::sse::{KEEP_ALIVE_INTERVAL, Resumable, event, json, stream};
 use crate::limits::{API_PAGE_ROWS, API_PAGE_ROWS_MAX, EVENT_QUEUE_MAX};
 use crate::model::name::{JobId, NodeName};
 use crate::model::time::Timestamp;
-use crate::query::access::passwords::{ReportRedactor, may_see_event};
+use crate::query::access::values::redactor_for;
 use crate::query::monitoring::event::EventFilter;
 use crate::state::machine::query::EventsGone;
 use crate::state::{EventRecord, State as ClusterState};
@@ -132,7 +132,6 @@ pub(crate) async fn events(
         since,
         filter,
         caller,
-        redactor: ReportRedactor::default(),
         stop: context.stop.clone(),
         batch: Vec::new().into_iter(),
         _slot: slot,
@@ -188,18 +187,8 @@ fn ahead_problem(since: u64, last: u64) -> Problem {
 }
 
 /// The row of an event that passes the filter, as a caller may see it.
-fn select(
-    filter: &EventFilter,
-    caller: &Caller,
-    state: &ClusterState,
-    redactor: &ReportRedactor,
-    record: &EventRecord,
-) -> Option<EventRow> {
-    filter.select(record, |message| {
-        if !message.is_empty() && !may_see_event(caller, &record.event) {
-            redactor.hide_of_event(state, record, message);
-        }
-    })
+fn select(filter: &EventFilter, caller: &Caller, record: &EventRecord) -> Option<EventRow> {
+    filter.select(record, |message| redactor_for(caller).hide_of_event(&record.event, message))
 }
 
 async fn page(
@@ -241,9 +230,7 @@ async fn page(
     let mut page = EventPage { items: Vec::new(), next_since: since, earlier: 0, kept_since };
     let before = query.before;
     let is_last = query.last;
-    let state = view.state.clone();
     let fill = move || {
-        let redactor = ReportRedactor::default();
         let mut rows = VecDeque::new();
         for record in records {
             if rows.len() == limit && !is_last || before.is_some_and(|index| record.index >= index)
@@ -252,7 +239,7 @@ async fn page(
             }
             page.next_since = record.index;
             if until.is_none_or(|until| record.at <= until.0) {
-                rows.extend(select(&filter, &caller, &state, &redactor, &record));
+                rows.extend(select(&filter, &caller, &record));
             }
             if rows.len() > limit {
                 rows.pop_front();
@@ -273,7 +260,6 @@ struct EventReader {
     since: u64,
     filter: EventFilter,
     caller: Caller,
-    redactor: ReportRedactor,
     stop: CancellationToken,
     batch: std::vec::IntoIter<Arc<EventRecord>>,
     _slot: StreamSlot,
@@ -303,13 +289,10 @@ impl EventReader {
         loop {
             for record in self.batch.by_ref() {
                 self.since = record.index;
-                let state = self.views.borrow().state.clone();
-                let row = select(&self.filter, &self.caller, &state, &self.redactor, &record);
-                if let Some(row) = row {
+                if let Some(row) = select(&self.filter, &self.caller, &record) {
                     return Ok(row);
                 }
             }
-            self.redactor = ReportRedactor::default();
             self.batch = self.wait_for_more().await?.into_iter();
         }
     }

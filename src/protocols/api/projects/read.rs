@@ -10,7 +10,7 @@ use crate::http::reply::{Indexed, ProblemResponse};
 use crate::http::routes::{Route, route};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::name::ProjectName;
-use crate::query::access::passwords::redactor_for;
+use crate::query::access::values::redactor_for;
 use crate::query::projects::project;
 use crate::view::Page;
 use crate::view::projects::project::{ProjectRow, ProjectStatus};

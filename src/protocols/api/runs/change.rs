@@ -24,7 +24,7 @@ use crate::model::runs::run::RunId;
 use crate::model::runs::workflow::{GateCondition, StepAction, StepCache};
 use crate::model::values::expression::Value;
 use crate::model::values::schedule::RunTime;
-use crate::query::access::passwords::{may_see, redactor_for};
+use crate::query::access::values::redactor_for;
 use crate::query::runs::run;
 use crate::state::runs::{RunChange, RunSelection, RunVerb, add_time};
 use crate::state::{Command, Reply};
@@ -148,7 +148,7 @@ pub(super) async fn read_status(
 ) -> Result<Indexed<RunStatus>, Problem> {
     let view = context.newest().await?;
     let known = view.state.runs().get(id).ok_or_else(|| Problem::not_found("run", id))?;
-    let status = run::status(&view.state, context.clock.now(), known, may_see(caller, &id.job));
+    let status = run::status(&view.state, context.clock.now(), known, &redactor_for(caller));
     Ok(Indexed(view.applied_index, status))
 }
 

@@ -13,7 +13,7 @@ use crate::http::reply::{Indexed, ProblemResponse};
 use crate::http::routes::{Route, route};
 use crate::model::name::{JobId, JobName};
 use crate::model::runs::run::RunId;
-use crate::query::access::passwords::{may_see, redactor_for};
+use crate::query::access::values::redactor_for;
 use crate::query::runs::run;
 use crate::state::runs::Run;
 
@@ -98,7 +98,7 @@ pub(super) async fn read_run(
         let known = view.state.runs().get(&id).ok_or_else(|| Problem::not_found("run", &id))?;
         Ok(Indexed(
             view.applied_index,
-            run::status(&view.state, now, known, may_see(&caller, &id.job)),
+            run::status(&view.state, now, known, &redactor_for(&caller)),
         ))
     })
     .await?
@@ -122,10 +122,7 @@ pub(super) async fn read_ledger(
     let server = context.consensus.me().name.to_string();
     blocking(&context, move || {
         let known = view.state.runs().get(&id).ok_or_else(|| Problem::not_found("run", &id))?;
-        Ok(Indexed(
-            view.applied_index,
-            run::ledger(&view.state, known, server, may_see(&caller, &id.job)),
-        ))
+        Ok(Indexed(view.applied_index, run::ledger(known, server, &redactor_for(&caller))))
     })
     .await?
 }

@@ -1,25 +1,49 @@
-//! Warns of the data that a commit leaves behind. With `--separate`, a folder's name is part of its
-//! volumes' names, so there the commit also waits for a confirmation, as does any commit that
-//! takes the value of a variable from a running job.
+//! Admission of a commit as a whole. One that takes data or the value of a variable from a job waits
+//! for a confirmation, and one that changes a network in use for the stop of its services.
 
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
-
 use super::{CommitTrial, is_pruned};
 use crate::control::admission::keep_directory_volumes;
-use crate::jobfile::writer::with_secrets;
+
 use crate::limits::SYNC_DETAILS_KEPT;
 use crate::model::jobs::job::JobSpec;
 use crate::model::name::JobId;
 use crate::model::sources::source::{ItemKey, short_commit};
+use crate::query::admission::lost_values;
 use crate::query::volumes::unused_data;
 use crate::repository::CommitContents;
 use crate::state::State;
 use crate::state::sources::{ItemContent, WriteAction};
 
 impl CommitTrial {
+    /// `orch run` stops the services of a changed network; a sync leaves that outage to a person.
+    pub(super) fn check_networks(&mut self, before: &State, contents: &CommitContents) {
+        let writes = &self.plan.writes;
+        let jobs = Vec::from_iter(writes.iter().filter_map(|write| match &write.action {
+            WriteAction::Put(ItemContent::Job(spec)) => Some(&**spec),
+            _ => None,
+        }));
+        // An earlier commit has asked for its stop.
+        let has_left = |id: &JobId| {
+            let is_own = |key: &ItemKey| key.job_name() == Some(&id.name);
+            before.sources().is_leaving(id)
+                && writes
+                    .iter()
+                    .any(|write| write.action == WriteAction::Prune && is_own(&write.key))
+        };
+        for conflict in before.network_conflicts(&jobs, &has_left) {
+            let message = format!(
+                "{conflict}, but is in use; stop its services first: {} && {} && {}",
+                self.id.command("suspend"),
+                conflict.stop_command(),
+                self.id.command("resume")
+            );
+            self.plan.problems.push(contents.problem(&ItemKey::Job(conflict.job.name), message));
+        }
+    }
+
     /// Puts its warnings first, since only some warnings are kept.
     pub(super) fn check_data(&mut self, before: &State, contents: &CommitContents) {
         let mut jobs = Vec::new();
@@ -32,7 +56,8 @@ impl CommitTrial {
         let jobs = Vec::from_iter(&jobs);
         let source = &self.source;
         let is_owned = |job: &JobId| source.items.contains_key(&ItemKey::Job(job.name.clone()));
-        let mut warnings = unused_data::of_commit(before, &jobs, &is_owned);
+        let mut losses = unused_data::of_commit(before, &jobs, &is_owned);
+        let mut warnings = Vec::from_iter(losses.iter().map(|(_, text)| text.clone()));
         let of_pruned = self.pruning_warnings(before, &warnings);
         warnings.extend(of_pruned);
         warnings.truncate(SYNC_DETAILS_KEPT);
@@ -54,38 +79,27 @@ impl CommitTrial {
             command.push_str(" --prune");
         }
         for job in &jobs {
-            let id = job.id();
-            if let Some(missing) = contents.missing.get(&id)
-                && let Some(stored) = before.job(&id).filter(|stored| !stored.purged)
-                && let Some(loss) = missing.loss(&with_secrets(stored.spec()), &with_secrets(job))
-            {
+            if let Some(loss) = lost_values(before, job, &contents.missing) {
                 let message = format!(
-                    "job {id} {loss}; set it in the repository or use a secret; to run without it: \
+                    "{loss}; set it in the repository or use a secret; to run without it: \
                      {command} --accept-empty"
                 );
-                self.plan.problems.push(contents.problem(&ItemKey::Job(id.name), message));
+                self.plan.problems.push(contents.problem(&ItemKey::Job(job.name.clone()), message));
             }
         }
-        if !source.spec.separate {
-            return;
-        }
-        let owned = source.items.iter().filter(|(_, item)| !item.orphaned);
-        let owned: BTreeSet<_> =
-            owned.filter_map(|(key, _)| Some(self.id.job(key.job_name()?))).collect();
-        let mut replaced = unused_data::replaced_by_commit(before, &jobs, &owned);
-        // A folder may also be removed by one commit, and added by a later one.
-        for (job, data) in unused_data::renamed_by_commit(before, &jobs, &is_owned) {
-            if contents.applications.contains_key(&job.name)
-                && replaced.iter().all(|(known, _)| *known != job)
-            {
-                replaced.push((job, data.to_string()));
+        // With `--separate`, a folder's name is part of its volumes' names.
+        if source.spec.separate {
+            let owned = source.items.iter().filter(|(_, item)| !item.orphaned);
+            let owned = owned.filter_map(|(key, _)| Some(self.id.job(key.job_name()?))).collect();
+            for (job, what) in unused_data::replaced_by_commit(before, &jobs, &owned) {
+                losses.retain(|(known, _)| *known != job);
+                let remedy = "to keep the data after a rename, put the earlier name into name: of \
+                              the Compose file or the volume";
+                losses.push((job, format!("{what}; {remedy}")));
             }
         }
-        for (job, what) in replaced {
-            let message = format!(
-                "{what}; to keep the data after a rename, put the earlier name into name: of the \
-                 Compose file or the volume; to start without it: {command} --accept-empty"
-            );
+        for (job, what) in losses {
+            let message = format!("{what}; to start without it: {command} --accept-empty");
             self.plan.problems.push(contents.problem(&ItemKey::Job(job.name), message));
         }
     }

@@ -176,6 +176,7 @@ pub(crate) struct HubController {
     pub(crate) hub: AgentHub,
     pub(crate) events: mpsc::Receiver<HubEvent>,
     pub(crate) reported: mpsc::Receiver<NodeReports>,
+    pub(crate) vault: Option<crate::secrets::vault::Vault>,
 }
 
 impl Controller for HubController {
@@ -192,7 +193,7 @@ impl Controller for HubController {
             let consensus = self.hub.consensus.clone();
             tokio::select! {
                 biased;
-                () = reports::run(&consensus, &mut self.reported) => {}
+                () = reports::run(&consensus, self.vault.as_ref(), &mut self.reported) => {}
                 () = self.hub.run(&mut self.events) => {}
             }
             Ok(())

@@ -10,7 +10,7 @@ pub(crate) mod hub;
 pub(crate) mod images;
 pub(crate) mod leave;
 mod pacing;
-pub(crate) mod passwords;
+pub(crate) mod redactor;
 pub(crate) mod removable;
 pub(crate) mod reports;
 pub(crate) mod service;

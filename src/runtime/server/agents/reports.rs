@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 
 use tokio::sync::{mpsc, oneshot};
 
-use super::passwords::ReportRedactor;
+use super::redactor::ReportCleaner;
 use crate::consensus::{Consensus, ProposeError};
 use crate::limits::REPORTS_PER_PROPOSAL_MAX;
 use crate::model::jobs::allocation::AllocReport;
 use crate::model::name::NodeName;
+use crate::secrets::vault::Vault;
 use crate::state::{Command, Request, State};
 
 /// Reports of one agent.
@@ -24,7 +25,11 @@ pub(crate) struct NodeReports {
 }
 
 /// Runs until the queue is closed.
-pub(super) async fn run(consensus: &Consensus, queue: &mut mpsc::Receiver<NodeReports>) {
+pub(super) async fn run(
+    consensus: &Consensus,
+    vault: Option<&Vault>,
+    queue: &mut mpsc::Receiver<NodeReports>,
+) {
     // The term of the last proposal, if it succeeded. Otherwise the log may have reports that are
     // not applied yet, and a comparison with the state proves nothing.
     let mut settled = None;
@@ -38,7 +43,7 @@ pub(super) async fn run(consensus: &Consensus, queue: &mut mpsc::Receiver<NodeRe
         let mut replies = Vec::new();
         let mut nodes = BTreeSet::new();
         let mut count = 0;
-        let redactor = ReportRedactor::default();
+        let mut cleaner = ReportCleaner::new(vault);
         while let Some(one) = next.take().or_else(|| queue.try_recv().ok()) {
             let is_full = count > 0 && count + one.reports.len() > REPORTS_PER_PROPOSAL_MAX;
             // A node's second stream has to see the effect of its first.
@@ -50,7 +55,7 @@ pub(super) async fn run(consensus: &Consensus, queue: &mut mpsc::Receiver<NodeRe
             count += reports.len();
             // Read after the reports arrived, so that it has the orders that they follow.
             let state = consensus.views().borrow().state.clone();
-            reports.iter_mut().for_each(|report| redactor.redact(&state, report));
+            reports.iter_mut().for_each(|report| cleaner.clean(&state, report));
             if settled == Some(term) {
                 reports.retain(|report| !is_recorded(&state, report));
             }

@@ -51,6 +51,7 @@ pub(crate) struct PlanningLoop {
     pub(crate) hub: mpsc::Sender<HubEvent>,
     pub(crate) fetched: mpsc::Receiver<ImageFetchResult>,
     pub(crate) offers: OfferExchange,
+    pub(crate) proxies: crate::ProxyReports,
 }
 
 /// The result of a pass.
@@ -277,6 +278,7 @@ impl PlanningLoop {
             last_heartbeat: last_heartbeats,
             node_timeout,
             suspect,
+            unreached: crate::proxy::reach::unreached(&self.proxies, state, time),
             replacements: None,
             is_time_in_doubt: self.consensus.clock_doubt().is_some(),
         }

@@ -14,7 +14,7 @@ use crate::agents::too_old;
 use crate::env::fault;
 use crate::limits::PROXY_CONFIRM_MS;
 use crate::model::jobs::job::JobSpec;
-use crate::model::name::{GroupName, JobId, NodeName, PortName};
+use crate::model::name::{AllocId, GroupName, JobId, NodeName, PortName};
 use crate::model::networks::{HOST_ATTRIBUTE, PROXY_ATTRIBUTE};
 use crate::model::nodes::node::{Node, NodeState};
 use crate::model::proxies::expose::ExposeSpec;
@@ -27,6 +27,8 @@ use crate::state::{Event, State};
 const JOBS_SHOWN: usize = 5;
 const ACCESS_REMEDY: &str = "its host needs an agent with --network-proxy (network_proxy = true \
                              in /etc/orch/agent.toml, then: systemctl restart orch-agent)";
+const NO_PROXY: &str =
+    "no proxy runs for it, so it is closed; start an agent or orch dev with --proxy";
 const LINK_REMEDY: &str = "check that it runs, and reaches port 7401 of all servers";
 
 /// Why the requests for a job may fail at a proxy.
@@ -46,9 +48,27 @@ enum ReachProblem {
     Failing,
     /// The proxy has no address for the node of a replica.
     Unresolved { host: String },
+    /// The proxy refuses to call the address of `auth.forward`.
+    AuthRefused,
+}
+
+/// Whether proxies serve the routes of a job whose replicas are up.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RouteVerdict {
+    /// At least one proxy serves each, or none is meant to.
+    Served,
+    /// This proxy has yet to confirm the job's last change.
+    Awaited(String),
+    /// All proxies that report refuse a port: its key, and why.
+    Refused(String),
 }
 
 impl ReachProblem {
+    /// Whether the proxy is known to answer no request.
+    fn is_refusal(&self) -> bool {
+        matches!(self, Self::NoAccess | Self::NodeFault { .. } | Self::Failing | Self::AuthRefused)
+    }
+
     fn describe(&self, proxy: &str, jobs: &str) -> String {
         match self {
             Self::NoAccess => {
@@ -73,6 +93,10 @@ impl ReachProblem {
                 "proxy {proxy} got no response from any replica of {jobs} at its last attempts; \
                  see its log, and check the firewalls between its host and the nodes; if a node is \
                  known only by name, also check that name's address on the proxy's host"
+            ),
+            Self::AuthRefused => format!(
+                "proxy {proxy} answers 503 for {jobs}, since it does not call the address of \
+                 auth.forward; name a job of the project, as in http://JOB.PROJECT.orch"
             ),
             Self::Unresolved { host } => format!(
                 "proxy {proxy} can't resolve the host name {host}, and so can't reach the \
@@ -224,7 +248,11 @@ impl<'s> ProxyReach<'s> {
             let mut unresolved = proxy.report.iter().flat_map(|report| &report.unresolved);
             let unresolved = unresolved.find(|(job, _)| *job == id);
             let name = unresolved.map(|(_, host)| ReachProblem::Unresolved { host: host.clone() });
-            let all = [access, link, name].into_iter().flatten();
+            let is_refused = exposed.rules.auth.is_some()
+                && proxy.confirmation(&id) == Confirmation::Received
+                && proxy.report.as_ref().is_some_and(|report| report.refused_auth.contains(&id));
+            let auth = is_refused.then_some(ReachProblem::AuthRefused);
+            let all = [access, link, name, auth].into_iter().flatten();
             found.extend(all.map(|one| (proxy.name.as_str(), one)));
         }
         found
@@ -248,11 +276,60 @@ impl<'s> ProxyReach<'s> {
     /// The same for all ports of a job, each after its key in the job file.
     pub fn of_job(&self, job: &JobSpec) -> Vec<String> {
         let mut found = Vec::new();
-        for name in job.expose.keys() {
-            let problems = self.of_port(job, name);
+        for (name, exposed) in &job.expose {
+            let mut problems = self.of_port(job, name);
+            if self.serving(exposed).is_empty() && self.refused.is_empty() {
+                problems.push(NO_PROXY.to_owned());
+            }
             found.extend(problems.iter().map(|text| format!("expose.{name}: {text}")));
         }
         found
+    }
+
+    /// Whether the routes of a job are served. A proxy that is silent or behind decides nothing.
+    pub fn verdict(&self, job: &JobSpec) -> RouteVerdict {
+        let id = job.id();
+        if let Some(proxy) = job.expose.values().flat_map(|one| self.awaited(&id, one)).next() {
+            return RouteVerdict::Awaited(proxy);
+        }
+        let refusal = |(name, exposed): (&PortName, &ExposeSpec)| {
+            let mut proxies = self.serving(exposed);
+            proxies.retain(|proxy| proxy.confirmation(&id) == Confirmation::Received);
+            let problems = self.problems(job, name);
+            let refusals = proxies.iter().map(|proxy| {
+                let refuses = |(own, problem): &&(&str, ReachProblem)| {
+                    *own == proxy.name && problem.is_refusal()
+                };
+                let problem = problems.iter().find(refuses);
+                let route = format!("{}/{}:{name}", job.project, job.name);
+                problem
+                    .map(|(_, problem)| problem.describe(&proxy.name, &id.to_string()))
+                    .or_else(|| route_problems::refusal(proxy.report.as_ref()?, &route, exposed))
+                    .or_else(|| self.missing_auth_job(job, exposed))
+            });
+            let first = refusals.collect::<Option<Vec<_>>>()?.into_iter().next()?;
+            Some(format!("expose.{name}: {first}"))
+        };
+        job.expose.iter().find_map(refusal).map_or(RouteVerdict::Served, RouteVerdict::Refused)
+    }
+
+    fn missing_auth_job(&self, job: &JobSpec, exposed: &ExposeSpec) -> Option<String> {
+        let auth = exposed.rules.auth_job().filter(|auth| auth.project == job.project)?;
+        let runs = self.state.job(&auth).is_some_and(|auth| auth.active());
+        (!runs).then(|| format!("requests get 503 until job {auth} of auth.forward runs"))
+    }
+
+    /// The first replica of a job that holds up an update, since a proxy can't connect to it.
+    pub fn unreached_replica(&self, job: &JobId) -> Option<String> {
+        self.proxies.iter().find_map(|proxy| {
+            let unreached = proxy.report.as_ref()?.unreached.iter();
+            let mut allocs = unreached.filter_map(|id| self.state.alloc(*id));
+            let alloc = allocs.find(|alloc| alloc.job == *job)?;
+            Some(format!(
+                "waiting for proxy {} to reach {job}.{} on {}; check the firewalls between them",
+                proxy.name, alloc.index, alloc.node
+            ))
+        })
     }
 
     /// The proxies of a port that have not confirmed the job's last change, and still have time.
@@ -304,6 +381,32 @@ impl<'s> ProxyReach<'s> {
         }
         sentences
     }
+}
+
+/// The replicas with routes that a proxy has not reached yet. One that is behind for longer than it
+/// may be is not waited for. `now` is cluster time.
+pub(crate) fn unreached(
+    reports: &ProxyReports,
+    state: &State,
+    now: Timestamp,
+) -> BTreeSet<AllocId> {
+    let mut all = BTreeSet::new();
+    reports.for_each(|status| {
+        let Ok(unseen) = state.events_after(status.position.unwrap_or_default()) else { return };
+        if unseen.first().is_some_and(|first| now.since(first.at).0 >= PROXY_CONFIRM_MS) {
+            return;
+        }
+        all.extend(&status.unreached);
+        for record in &unseen {
+            if let Event::AllocChanged { job, alloc, .. } = &record.event
+                && let Some(job) = state.job(job)
+                && job.spec().expose.values().any(|exposed| exposed.is_served_by(&status.groups))
+            {
+                all.insert(*alloc);
+            }
+        }
+    });
+    all
 }
 
 /// The job whose replicas or routes an event may change.

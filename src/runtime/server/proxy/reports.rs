@@ -82,6 +82,13 @@ impl ProxyReports {
         self.recent().values().filter(is_valid).cloned().collect()
     }
 
+    /// Reads the same reports without copying them.
+    pub(super) fn for_each(&self, read: impl FnMut(&ProxyStatus)) {
+        let reports = self.recent();
+        let valid = reports.values().filter(|one| !one.status.has_left && !one.is_refused);
+        valid.map(|one| &one.status).for_each(read);
+    }
+
     /// The release of each proxy that runs, and whose reports are refused.
     pub(super) fn refused(&self) -> BTreeMap<NodeName, String> {
         let reports = self.recent();

@@ -22,6 +22,14 @@ pub(super) fn of_route(proxy: &ProxyStatus, route: &str, exposed: &ExposeSpec) -
     found
 }
 
+/// Why a proxy has no open port for a route.
+pub(super) fn refusal(proxy: &ProxyStatus, route: &str, exposed: &ExposeSpec) -> Option<String> {
+    let needed = proxy.ports.iter().filter(|port| needs_port(route, exposed, port));
+    let closed = needed.map(|port| Some((port.port, port.problem.as_ref()?)));
+    let (port, why) = closed.collect::<Option<Vec<_>>>()?.into_iter().next()?;
+    Some(format!("{}: port {port} is not open: {why}", proxy.name))
+}
+
 fn needs_port(route: &str, exposed: &ExposeSpec, port: &PortReport) -> bool {
     let is_for_names = matches!(port.what.as_str(), "http" | "https");
     if is_for_names && exposed.is_routed_by_name() {

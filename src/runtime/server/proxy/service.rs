@@ -40,9 +40,9 @@ impl ProxyService {
         consensus: Consensus,
         signer: Option<Arc<Signer>>,
         vault: Vault,
+        reports: ProxyReports,
         stop: CancellationToken,
-    ) -> (ProxiesServer<Self>, ProxyReports) {
-        let reports = ProxyReports::default();
+    ) -> ProxiesServer<Self> {
         let certificates = HostCertificates {
             consensus: consensus.clone(),
             signer: signer.clone(),
@@ -50,8 +50,7 @@ impl ProxyService {
             stop,
             leader_watch: Arc::default(),
         };
-        let this = Self { consensus, signer, reports: reports.clone(), certificates };
-        (ProxiesServer::new(this), reports)
+        ProxiesServer::new(Self { consensus, signer, reports, certificates })
     }
 
     /// Refuses host names of the cluster itself: a proxy must not impersonate a server.

@@ -320,21 +320,47 @@ impl Vault {
         if only_new && secrets.get(id).is_some() {
             return Err(ProposeError::Rejected(Rejected::exists("secret", id)).into());
         }
+        let Some(version) = self.seal_next(&view, id, value, by).await? else {
+            let version = secrets.newest(id).map_or(0, |last| last.version);
+            return Ok(WriteResult { version, changed: false });
+        };
+        let number = version.version;
+        self.propose(SecretChange::Put { id: id.clone(), version }).await?;
+        Ok(WriteResult { version: number, changed: true })
+    }
+
+    /// The version that [`Self::put`] would add now, for a trial; none if the secret has that value.
+    ///
+    /// # Errors
+    /// As for `put`.
+    pub async fn next_version(
+        &self,
+        id: &SecretId,
+        value: &[u8],
+        by: &str,
+    ) -> Result<Option<SecretVersion>, VaultError> {
+        self.seal_next(&self.newest().await?, id, value, by).await
+    }
+
+    async fn seal_next(
+        &self,
+        view: &View,
+        id: &SecretId,
+        value: &[u8],
+        by: &str,
+    ) -> Result<Option<SecretVersion>, VaultError> {
+        let secrets = view.state.secrets();
         // A user's write makes a preview's copy the user's own, also with the same value.
         if let Ok(last) = secrets.newest(id)
             && (last.by == by || !last.by.starts_with("source:"))
             && self.open(id, last).await?.as_slice() == value
         {
-            return Ok(WriteResult { version: last.version, changed: false });
+            return Ok(None);
         }
         let last = secrets.get(id).and_then(|versions| versions.back());
-        let number = view.state.number_after(last.map_or(0, |last| last.version));
-        let (key, data) = self.sealing(&view).await?.seal_secret(id, number, value)?;
-        let at = Default::default();
-        let by = by.to_owned();
-        let version = SecretVersion { version: number, at, by, key, data };
-        self.propose(SecretChange::Put { id: id.clone(), version }).await?;
-        Ok(WriteResult { version: number, changed: true })
+        let version = view.state.number_after(last.map_or(0, |last| last.version));
+        let (key, data) = self.sealing(view).await?.seal_secret(id, version, value)?;
+        Ok(Some(SecretVersion { version, at: Default::default(), by: by.to_owned(), key, data }))
     }
 
     /// Reseals all that is sealed with a new key; returns it, and the number of versions.

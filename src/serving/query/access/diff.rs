@@ -1,10 +1,8 @@
 //! Compares two job files field by field.
 
-use std::mem::discriminant;
-
 use serde_json::{Map, Value};
 
-use crate::jobfile::passwords::{HIDDEN, Passwords};
+use crate::jobfile::values::{HIDDEN, hide};
 use crate::jobfile::writer::{HIDDEN_FIELDS, hide_check_headers, with_secrets};
 use crate::model::jobs::job::JobSpec;
 use crate::view::jobs::job::FieldChange;
@@ -17,20 +15,14 @@ pub fn changes(before: &Value, after: &Value) -> Vec<FieldChange> {
     shown_changes([before, before], [after, after])
 }
 
-/// The changed fields between two versions of a job; all fields of a new one. With `hidden`, without
-/// these passwords and their own.
-pub fn of_jobs(
-    before: Option<&JobSpec>,
-    after: &JobSpec,
-    hidden: Option<&Passwords>,
-) -> Vec<FieldChange> {
+/// The changed fields between two versions of a job; all fields of a new one.
+pub fn of_jobs(before: Option<&JobSpec>, after: &JobSpec, with_values: bool) -> Vec<FieldChange> {
     let old = before.map_or_else(|| Value::Object(Map::new()), with_secrets);
     let new = with_secrets(after);
-    let mut changes = match hidden {
-        Some(known) => {
-            shown_changes([&old, &known.hide(old.clone())], [&new, &known.hide(new.clone())])
-        }
-        None => changes(&old, &new),
+    let mut changes = if with_values {
+        changes(&old, &new)
+    } else {
+        shown_changes([&old, &hide(old.clone())], [&new, &hide(new.clone())])
     };
     let Some(before) = before else { return changes };
     // Release 0.1.0 kept the labels of a job from its only container. The job file is the same.
@@ -56,7 +48,7 @@ pub fn of_jobs(
     changes
 }
 
-pub(super) fn shown_changes(before: Side<'_>, after: Side<'_>) -> Vec<FieldChange> {
+fn shown_changes(before: Side<'_>, after: Side<'_>) -> Vec<FieldChange> {
     let mut changes = Vec::new();
     compare("", Some(before), Some(after), &mut changes);
     changes
@@ -65,16 +57,6 @@ pub(super) fn shown_changes(before: Side<'_>, after: Side<'_>) -> Vec<FieldChang
 fn part<'v>(side: Option<Side<'v>>, key: &str) -> Option<Side<'v>> {
     let [value, shown] = side?;
     Some([value.get(key)?, &shown[key]])
-}
-
-/// The number of passwords that are hidden in a value.
-fn hidden_count([value, shown]: Side<'_>) -> usize {
-    if value == shown { 0 } else { shown.to_string().matches(HIDDEN).count() }
-}
-
-/// Whether a side may show a password in the place where the other side has a hidden one.
-fn may_reveal(side: Side<'_>, other: Side<'_>) -> bool {
-    discriminant(side[0]) == discriminant(other[0]) && hidden_count(side) < hidden_count(other)
 }
 
 fn compare(
@@ -97,11 +79,7 @@ fn compare(
         _ => None,
     };
     let Some((before_parts, after_parts)) = objects else {
-        let shown = |side: Side<'_>, other: Option<Side<'_>>| {
-            if other.is_some_and(|other| may_reveal(side, other)) {
-                return Value::from(HIDDEN);
-            }
-            let [_, value] = side;
+        let shown = |[_, value]: Side<'_>| {
             let name = field.rsplit('.').next().unwrap_or_default();
             // The name of a variable or a secret says nothing about its value.
             let is_name = field.contains("environment.")
@@ -120,8 +98,8 @@ fn compare(
         };
         changes.push(FieldChange {
             field: field.to_owned(),
-            before: old.map(|side| shown(side, new)),
-            after: new.map(|side| shown(side, old)),
+            before: old.map(shown),
+            after: new.map(shown),
         });
         return;
     };

@@ -3,5 +3,5 @@
 //! May use only what the package shares.
 
 pub mod diff;
-pub mod passwords;
+pub mod values;
 pub mod standing_order;

@@ -13,7 +13,7 @@ use crate::planner::dependencies::waits_for;
 use crate::planner::scheduler::{
     PlacementExplanation, explain, explain_replica, refusal_when_empty,
 };
-use crate::query::access::passwords::{ReportRedactor, hide_reports};
+use crate::query::access::values::ReportRedactor;
 use crate::state::{Job, State};
 use crate::view::jobs::allocation::{
     AllocationRow, AllocationState, AllocationStatus, CheckRow, CheckRowKind, NoteRow, TaskRow,
@@ -277,7 +277,7 @@ pub fn row(state: &State, alloc: &Allocation, redactor: &ReportRedactor) -> Allo
     }
     let mut checks: Vec<_> =
         ordered_tasks(state, alloc).flat_map(|(name, task)| checks(name, task)).collect();
-    redactor.hide_of_alloc(state, alloc, checks.iter_mut().map(|check| &mut check.message));
+    redactor.hide(&alloc.job, checks.iter_mut().map(|check| &mut check.message));
     AllocationRow {
         project: alloc.job.project.to_string(),
         job: alloc.job.name.to_string(),
@@ -309,7 +309,7 @@ pub fn row(state: &State, alloc: &Allocation, redactor: &ReportRedactor) -> Allo
             .filter(|total| *total > alloc.restarts() && !alloc.ended()),
         started_at: alloc.started_at().map(Into::into),
         created_at: Some(alloc.created_at.into()),
-        message: shown_message(state, alloc, redactor),
+        message: shown_message(alloc, redactor),
         reason_code: match alloc.desired {
             Desired::Stop(reason) => reason.reason_code(),
             Desired::Run if alloc.disconnected_at.is_some() => Some("disconnected".to_owned()),
@@ -338,15 +338,9 @@ pub fn message(alloc: &Allocation) -> String {
 }
 
 /// Its [`message`] as a caller may see it.
-pub(crate) fn shown_message(
-    state: &State,
-    alloc: &Allocation,
-    redactor: &ReportRedactor,
-) -> String {
+pub(crate) fn shown_message(alloc: &Allocation, redactor: &ReportRedactor) -> String {
     let mut text = message(alloc);
-    hide_reports(&mut text, alloc.message.reports(), |report| {
-        redactor.hide_of_alloc(state, alloc, [report]);
-    });
+    redactor.hide_quoted(&alloc.job, alloc.message.reports(), &mut text);
     text
 }
 
@@ -390,12 +384,10 @@ pub fn status(state: &State, alloc: &Allocation, redactor: &ReportRedactor) -> A
             .collect(),
     };
     for (row, note) in status.notes.iter_mut().zip(&alloc.notes) {
-        hide_reports(&mut row.text, note.text.reports(), |report| {
-            redactor.hide_of_alloc(state, alloc, [report]);
-        });
+        redactor.hide_quoted(&alloc.job, note.text.reports(), &mut row.text);
     }
     let tasks = status.tasks.iter_mut().flat_map(|task| [&mut task.error, &mut task.output_tail]);
-    redactor.hide_of_alloc(state, alloc, tasks);
+    redactor.hide(&alloc.job, tasks);
     status
 }
 

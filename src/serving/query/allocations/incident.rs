@@ -4,7 +4,7 @@ use crate::model::jobs::allocation::TaskPhase;
 use crate::model::jobs::incident::Incident;
 use crate::model::name::JobId;
 use crate::model::time::{Millis, Timestamp};
-use crate::query::access::passwords::ReportRedactor;
+use crate::query::access::values::ReportRedactor;
 use crate::state::{Job, State};
 use crate::view::encoding::time::Time;
 use crate::view::jobs::incident::IncidentRow;
@@ -28,22 +28,8 @@ fn span(length: Millis) -> String {
     }
 }
 
-/// A text of an incident's last failure, as a caller may see it.
-fn shown(
-    state: &State,
-    job: &Job,
-    incident: &Incident,
-    text: &str,
-    redactor: &ReportRedactor,
-) -> String {
-    let mut text = text.to_owned();
-    let version = incident.last.version;
-    redactor.hide_of_version(state, &job.spec().id(), version, [&mut text]);
-    text
-}
-
 /// For example `restarted 14 times in 8 minutes; last: exit code 1`.
-pub fn summary(state: &State, job: &Job, incident: &Incident, redactor: &ReportRedactor) -> String {
+pub fn summary(job: &Job, incident: &Incident, redactor: &ReportRedactor) -> String {
     let Incident { first_at, failures, restarts, oom_kills, last, .. } = incident;
     let survived = incident.survived_kills.unwrap_or(0);
     let mut text = match restarts {
@@ -62,7 +48,7 @@ pub fn summary(state: &State, job: &Job, incident: &Incident, redactor: &ReportR
     }
     let has_several = job.spec_of(last.version).tasks.len() > 1;
     let task = if has_several { format!("{}: ", last.task) } else { String::new() };
-    let reason = shown(state, job, incident, &last.reason, redactor);
+    let reason = redactor.shown(&job.spec().id(), &last.reason);
     text.push_str(&format!("; last: {task}{}", reason.lines().next().unwrap_or_default()));
     if !job.runs_current(last.version) {
         text.push_str(&format!(" (version {})", last.version));
@@ -72,7 +58,6 @@ pub fn summary(state: &State, job: &Job, incident: &Incident, redactor: &ReportR
 
 /// An incident as a row.
 pub fn row(
-    state: &State,
     now: Timestamp,
     id: &JobId,
     job: &Job,
@@ -90,13 +75,13 @@ pub fn row(
         failures: incident.failures.saturating_add(incident.survived_kills.unwrap_or(0)),
         oom_kills: incident.oom_kills,
         ongoing: job.active() && incident.is_ongoing(now),
-        summary: summary(state, job, incident, redactor),
+        summary: summary(job, incident, redactor),
         index: last.index,
         allocation: last.alloc.to_string(),
         node: last.node.to_string(),
         task: last.task.to_string(),
         version: last.version,
-        output_tail: shown(state, job, incident, &last.output_tail, redactor),
+        output_tail: redactor.shown(id, &last.output_tail),
         next_step: NextStep {
             command: format!("orch logs {id}.{} --since {since} --until {until}", last.index),
             why: "show the output before the last failure".to_owned(),
@@ -119,7 +104,6 @@ pub(crate) fn scrape_warning(
         0 => String::new(),
         count => format!(" and {count} more"),
     };
-    let mut error = error.to_string();
-    redactor.hide_of_job(state, id, [&mut error]);
+    let error = redactor.shown(id, error);
     Some(format!("can't scrape the metrics of {}.{index}{more}: {error}", id.name))
 }

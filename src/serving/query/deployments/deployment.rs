@@ -4,10 +4,10 @@ use crate::model::deployments::checks::UpdateStep;
 use crate::model::deployments::deployment::{Deployment, DeploymentStatus};
 use crate::model::jobs::job::{JobKind, JobSpec, UpdateStrategy};
 use crate::model::name::JobId;
-use crate::model::reason::Reason;
+use crate::model::reason::{Reason, search};
 use crate::model::time::Timestamp;
 use crate::planner::progress::{ProgressReport, progress};
-use crate::query::access::passwords::{ReportRedactor, hide_reports};
+use crate::query::access::values::ReportRedactor;
 use crate::query::jobs::job::failures_of_version;
 use crate::state::{Job, State};
 use crate::view::deployments::deployment::{DeploymentProgress, DeploymentRow, DeploymentWait};
@@ -21,15 +21,12 @@ const FAILURES_SHOWN: usize = 3;
 
 /// The sentence of a deployment's reason, as a caller may see it.
 pub(crate) fn sentence(
-    state: &State,
     deployment: &Deployment,
     reason: &Reason,
     redactor: &ReportRedactor,
 ) -> String {
     let mut text = reason.sentence();
-    hide_reports(&mut text, reason.reports(), |report| {
-        redactor.hide_of_version(state, &deployment.job, deployment.version, [report]);
-    });
+    redactor.hide_quoted(&deployment.job, reason.reports(), &mut text);
     text
 }
 
@@ -51,8 +48,11 @@ pub fn row(
         later.find(|other| other.reverts == Some(deployment.id)).map(|other| other.id.to_string())
     });
     let mut waits = progress.as_mut().and_then(|progress| progress.waits.take());
-    let what = waits.as_mut().map(|wait| &mut wait.what);
-    redactor.hide_of_job(state, &deployment.job, what);
+    if let Some(wait) = &mut waits {
+        let what = wait.what.clone();
+        let reports = Vec::from_iter(search::awaited_report(&what));
+        redactor.hide_quoted(&deployment.job, reports, &mut wait.what);
+    }
     DeploymentRow {
         id: deployment.id.to_string(),
         project: deployment.job.project.to_string(),
@@ -63,11 +63,11 @@ pub fn row(
             .map_or("", |job| job.spec_of(deployment.version).update.strategy.as_str())
             .to_owned(),
         status: deployment.status.into(),
-        reason: sentence(state, deployment, &deployment.reason, redactor),
+        reason: sentence(deployment, &deployment.reason, redactor),
         reason_code: deployment.reason.reason_code(),
         cause: reverted_by
             .is_some()
-            .then(|| sentence(state, deployment, &deployment.reason.without_revert(), redactor)),
+            .then(|| sentence(deployment, &deployment.reason.without_revert(), redactor)),
         progress: progress.as_ref().map(|progress| DeploymentProgress {
             wanted: progress.wanted,
             updated: progress.updated,

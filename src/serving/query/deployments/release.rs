@@ -10,7 +10,7 @@ use crate::model::name::{JobId, JobName, ProjectName};
 use crate::model::time::Timestamp;
 use crate::planner::dependencies::waits_for;
 use crate::planner::restarts::outdated_replicas;
-use crate::query::access::passwords::ReportRedactor;
+use crate::query::access::values::ReportRedactor;
 use crate::query::deployments::deployment;
 use crate::query::jobs::job;
 use crate::state::deployments::releases::{ReleaseDecision, ReleaseStatus, ReleasedJobStatus};
@@ -75,7 +75,13 @@ pub fn row(
         }
         ReleaseStatus::Ended(ReleaseEnd::Failed) => format!("{cause} has failed or was stopped"),
         ReleaseStatus::Ended(ReleaseEnd::Superseded) if release.ended_by.is_some() => {
-            format!("{cause} was changed before its end")
+            let has_failed = |job: &&ReleaseJobRow| {
+                job.state == ReleaseJobState::Redefined && !job.message.is_empty()
+            };
+            match jobs.iter().find(has_failed) {
+                Some(failed) => format!("{} had failed, and was changed", failed.job),
+                None => format!("{cause} was changed before its end"),
+            }
         }
         ReleaseStatus::Ended(ReleaseEnd::Superseded) if release.undone_by.is_some() => {
             "it was undone before its end".to_owned()
@@ -197,12 +203,12 @@ fn job_row(
                 .filter(|one| one.status == DeploymentStatus::Failed && is_released(one.version))
                 .max_by_key(|one| one.id);
             row.message = match failed {
-                Some(failed) => deployment::sentence(state, failed, &failed.reason, redactor),
+                Some(failed) => deployment::sentence(failed, &failed.reason, redactor),
                 None => job::row(state, now, &id, known, redactor).message,
             };
         }
-        // An undo replaces a failed version at once, and with it the job's own message.
-        ReleasedJobStatus::Redefined if release.undone_by.is_some() => {
+        // The job's own message is that of the version that has replaced a failed one.
+        ReleasedJobStatus::Redefined if release.end != Some(ReleaseEnd::Succeeded) => {
             let last = known.versions.iter().rfind(|one| one.submitted_as() == after);
             if let Some(last) = last.filter(|last| !last.had_completed) {
                 let failures = job::failures_of_version(state, &id, known, last.version, redactor);

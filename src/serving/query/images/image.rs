@@ -5,7 +5,7 @@ use crate::model::jobs::allocation::TaskPhase;
 use crate::model::jobs::dependency::DependencyCondition;
 use crate::model::jobs::job::{JobKind, JobSpec, TaskSpec, UpdateOrder};
 use crate::model::reason::Reason;
-use crate::query::access::passwords::ReportRedactor;
+use crate::query::access::values::ReportRedactor;
 use crate::query::volumes::writers::overlapping_update;
 use crate::state::{Job, State};
 use crate::view::jobs::job::PinnedImage;
@@ -69,8 +69,7 @@ pub fn start_warnings(state: &State, job: &Job, redactor: &ReportRedactor) -> Ve
         });
         let warned = ready.filter_map(|alloc| match &*alloc.message {
             Reason::Text(text) if !text.is_empty() => {
-                let mut text = text.clone();
-                redactor.hide_of_alloc(state, alloc, [&mut text]);
+                let text = redactor.shown(&alloc.job, text);
                 Some(format!("{}.{}: {text}", alloc.job, alloc.index))
             }
             _ => None,

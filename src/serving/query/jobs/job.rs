@@ -20,8 +20,8 @@ use crate::planner::progress::surplus_replicas;
 use crate::planner::scheduler::{
     PlacementExplanation, certainly_fits, explain, explain_replica, refusal_when_empty,
 };
-use crate::query::access::passwords;
-use crate::query::access::passwords::ReportRedactor;
+use crate::query::access::values;
+use crate::query::access::values::ReportRedactor;
 use crate::query::allocations::allocation::{AllocationEntry, RowBuilder};
 use crate::query::allocations::unplaced::{companion_warning, placement_warnings, port_owner};
 use crate::query::allocations::{allocation, incident};
@@ -73,7 +73,7 @@ fn count_runs(state: &State, id: &JobId, redactor: &ReportRedactor) -> ReplicaCo
         healthy: desired,
         up_to_date: desired,
         failing: u32::from(failed.is_some()),
-        trouble: failed.map(|run| format!("{}: {}", run.id, run::reason(state, run, redactor))),
+        trouble: failed.map(|run| format!("{}: {}", run.id, run::reason(run, redactor))),
         ..ReplicaCounts::default()
     }
 }
@@ -192,19 +192,15 @@ fn count(state: &State, id: &JobId, job: &Job, redactor: &ReportRedactor) -> Rep
     counts.trouble = worst
         .or(with_error)
         .or(with_message)
-        .map(|alloc| {
-            let mut text = trouble(alloc);
-            redactor.hide_of_job(state, id, [&mut text]);
-            format!("{}.{}: {text}", id.name, alloc.index)
-        })
+        .map(|alloc| format!("{}.{}: {}", id.name, alloc.index, trouble(alloc, redactor)))
         .or_else(|| if job.active() { waits_for(state, job) } else { None });
     counts
 }
 
-fn trouble(alloc: &Allocation) -> String {
+fn trouble(alloc: &Allocation, redactor: &ReportRedactor) -> String {
     let error = alloc.tasks.values().map(|task| &task.error).find(|error| !error.is_empty());
-    match (allocation::message(alloc), error) {
-        (message, Some(error)) if message.is_empty() => error.clone(),
+    match (allocation::shown_message(alloc, redactor), error) {
+        (message, Some(error)) if message.is_empty() => redactor.shown(&alloc.job, error),
         (message, None) if message.is_empty() => alloc.status.as_str().to_owned(),
         (message, _) => message,
     }
@@ -253,8 +249,7 @@ fn row_of(
 ) -> JobRow {
     let batch = matches!(job.spec().kind, JobKind::Batch { .. } | JobKind::Workflow);
     let missing = counts.desired.saturating_sub(counts.live);
-    let incident =
-        job.ongoing_incident(now).map(|one| incident::summary(state, job, one, redactor));
+    let incident = job.ongoing_incident(now).map(|one| incident::summary(job, one, redactor));
     let outdated = state.outdated_value(id, job).map(|value| value.to_string());
     let notice = outdated.or_else(|| incident.clone()).or_else(|| counts.scrape_warning.clone());
     let message = match &counts.trouble {
@@ -300,7 +295,7 @@ pub fn sentence(
     SummaryInput { state, now, id, job, counts, missing, redactor }.sentence()
 }
 
-/// The status of a job, without the passwords in its file.
+/// The status of a job, without the values in its file.
 pub fn status(
     state: &State,
     now: Timestamp,
@@ -362,7 +357,7 @@ pub fn status(
         },
         source: crate::sources::source::of_job(state, now, id),
         deployments: deployment::latest(state, now, job, redactor),
-        spec: passwords::hidden_file(state, job.spec()),
+        spec: values::hidden_file(job.spec()),
         purged: job.purged,
         allocations: entries
             .iter()
@@ -371,10 +366,7 @@ pub fn status(
             .collect(),
         unplaced: unplaced.flatten(),
         failures,
-        incidents: job
-            .incidents()
-            .map(|one| incident::row(state, now, id, job, one, redactor))
-            .collect(),
+        incidents: job.incidents().map(|one| incident::row(now, id, job, one, redactor)).collect(),
         anomalies: anomalies.map(|one| crate::view::alerts::anomaly::row(one)).collect(),
         autoscale,
         can_roll_back: state.rollback_target(job, None).is_some(),
@@ -540,9 +532,9 @@ fn failures_of(state: &State, alloc: &Allocation, redactor: &ReportRedactor) -> 
         failures.push(failure("", &Default::default()));
     }
     let texts = failures.iter_mut().flat_map(|one| [&mut one.error, &mut one.output_tail]);
-    redactor.hide_of_alloc(state, alloc, texts);
+    redactor.hide(&alloc.job, texts);
     for failure in failures.iter_mut().filter(|one| one.error.is_empty()) {
-        failure.error = allocation::shown_message(state, alloc, redactor);
+        failure.error = allocation::shown_message(alloc, redactor);
     }
     failures
 }
@@ -655,8 +647,7 @@ fn outdated_nodes(state: &State, job: &Job) -> Option<String> {
 pub fn warnings(state: &State, spec: &JobSpec) -> Vec<String> {
     // In a Compose file, they were filled in.
     let is_filled = spec.labels.contains_key(COMPOSE_SERVICE_LABEL);
-    let mut warnings =
-        if is_filled { Vec::new() } else { variables_in(spec, passwords::of_job(state, spec)) };
+    let mut warnings = if is_filled { Vec::new() } else { variables_in(spec) };
     warnings.extend(crate::deployments::deployment::step_warnings(state, spec));
     warnings.extend(never_fits(state, spec));
     warnings.extend(placement_warnings(state, spec));

@@ -4,6 +4,6 @@
 
 pub mod graph;
 pub mod job;
-mod sentence;
+pub(crate) mod sentence;
 pub mod start_plan;
 pub mod versions;

@@ -11,7 +11,7 @@ use crate::model::time::Timestamp;
 use crate::planner::dependencies::waits_for;
 use crate::planner::progress::{progress, surplus_replicas};
 use crate::planner::scheduler::{NodeRefusal, explain_replica};
-use crate::query::access::passwords::ReportRedactor;
+use crate::query::access::values::ReportRedactor;
 use crate::query::allocations::allocation::newest;
 use crate::query::allocations::{incident, unplaced};
 use crate::query::deployments::deployment;
@@ -151,17 +151,19 @@ impl SummaryInput<'_> {
         };
         match job.ongoing_incident(self.now).filter(is_unexplained) {
             Some(one) => {
-                format!("{id} {text}; {}", incident::summary(self.state, job, one, self.redactor))
+                format!("{id} {text}; {}", incident::summary(job, one, self.redactor))
             }
             None => format!("{id} {text}"),
         }
     }
 
-    /// The clause of a problem, as the caller may see it.
-    fn clause(&self, problem: &ReplicaProblem) -> String {
-        let mut text = problem.clause().to_owned();
-        self.redactor.hide_of_job(self.state, self.id, [&mut text]);
-        text
+    /// What a replica's agent has last reported, as the caller may see it.
+    fn text_of(&self, alloc: &Allocation) -> Option<String> {
+        let mut text = text_of(alloc)?;
+        if !alloc.message.reports().is_empty() || alloc.message.is_empty() {
+            self.redactor.hide(self.id, [&mut text]);
+        }
+        Some(text)
     }
 
     fn ended(&self, outcome: JobOutcome) -> String {
@@ -172,7 +174,7 @@ impl SummaryInput<'_> {
             }
             .to_owned(),
             JobOutcome::Failed => match self.worst_problem() {
-                Some(trouble) => format!("has failed: {}", self.clause(&trouble)),
+                Some(trouble) => format!("has failed: {}", trouble.clause()),
                 None => "has failed".to_owned(),
             },
         }
@@ -193,7 +195,7 @@ impl SummaryInput<'_> {
         }
         if let Some(trouble) = trouble {
             let link = if completions > 1 { "; " } else { ": " };
-            text.push_str(&format!("{link}{}", self.clause(&trouble)));
+            text.push_str(&format!("{link}{}", trouble.clause()));
         }
         text
     }
@@ -210,7 +212,7 @@ impl SummaryInput<'_> {
         let now = match (active.len(), last) {
             (0, None) => "has not run yet".to_owned(),
             (0, Some(last)) => {
-                let why = match run::reason(self.state, last, self.redactor).as_str() {
+                let why = match run::reason(last, self.redactor).as_str() {
                     "" => String::new(),
                     reason => format!(" ({reason})"),
                 };
@@ -273,7 +275,7 @@ impl SummaryInput<'_> {
         match (latest.status, from) {
             // Without an earlier version, the state of the replicas is more informative.
             (DeploymentStatus::Failed, Some(_)) => {
-                let why = deployment::sentence(state, latest, &latest.reason, self.redactor);
+                let why = deployment::sentence(latest, &latest.reason, self.redactor);
                 Some(format!("failed to deploy version {version}: {why}; {}", self.format_ready()))
             }
             (DeploymentStatus::Running, Some(from)) => Some(self.in_progress(latest, from)),
@@ -285,7 +287,7 @@ impl SummaryInput<'_> {
     fn reverted(&self, latest: &Deployment, failed: &Deployment) -> Option<String> {
         let back = latest.from?;
         let reason = failed.reason.without_revert();
-        let why = deployment::sentence(self.state, failed, &reason, self.redactor);
+        let why = deployment::sentence(failed, &reason, self.redactor);
         let end = format!("version {} failed: {why}", failed.version);
         match latest.status {
             DeploymentStatus::Running => {
@@ -293,7 +295,7 @@ impl SummaryInput<'_> {
             }
             DeploymentStatus::Successful => {
                 let now = match self.worst_problem() {
-                    Some(trouble) => self.clause(&trouble),
+                    Some(trouble) => trouble.clause().to_owned(),
                     None => self.format_ready(),
                 };
                 Some(format!("was reverted to version {back}: {now}; {end}"))
@@ -311,7 +313,7 @@ impl SummaryInput<'_> {
         let tried = strategy != UpdateStrategy::Rolling && latest.promoted_at.is_none();
         let version = latest.version;
         let trouble = match self.worst_problem() {
-            Some(trouble) => format!("; {}", self.clause(&trouble)),
+            Some(trouble) => format!("; {}", trouble.clause()),
             None => self.project_block().map(|why| format!("; {why}")).unwrap_or_default(),
         };
         if !tried {
@@ -385,7 +387,7 @@ impl SummaryInput<'_> {
             None => format!("is starting: {}", self.format_ready()),
             Some(trouble) => {
                 let head = trouble.job_state(healthy > 0);
-                format!("{head}: {}; {}", self.format_ready(), self.clause(&trouble))
+                format!("{head}: {}; {}", self.format_ready(), trouble.clause())
             }
         }
     }
@@ -482,9 +484,12 @@ impl SummaryInput<'_> {
             _ => alloc,
         };
         let who = format!("{}.{} on {}", self.id.name, alloc.index, reported.node);
-        let text = text_of(reported);
+        let text = self.text_of(reported);
         if alloc.gave_up {
-            let why = alloc.notes.last().map(|note| note.text.sentence()).unwrap_or_default();
+            let note = alloc.notes.last().map(|note| &note.text);
+            let mut why = note.map(Render::sentence).unwrap_or_default();
+            let reports = note.map(|note| note.reports()).unwrap_or_default();
+            self.redactor.hide_quoted(self.id, reports, &mut why);
             let why = if why.is_empty() { text.unwrap_or_default() } else { why };
             return Some(ReplicaProblem::GaveUp(format!(
                 "{who}: {why}; it will not be rescheduled until the job is changed or restarted"
@@ -509,7 +514,11 @@ impl SummaryInput<'_> {
         }
         if crate::allocations::allocation::is_steady(self.state, self.job, alloc) {
             // Why it exited long ago no longer matters.
-            return Some(self.not_ready_problem(alloc, &who, &text_of(alloc).unwrap_or_default()));
+            return Some(self.not_ready_problem(
+                alloc,
+                &who,
+                &self.text_of(alloc).unwrap_or_default(),
+            ));
         }
         let ran = reported.tasks.values().any(|task| task.exit_code.is_some() || task.oom_killed);
         let text = text.or_else(|| last_end(reported)).unwrap_or_default();
@@ -540,7 +549,7 @@ impl SummaryInput<'_> {
             Some((kind, check)) if alloc.status == AllocStatus::Running => {
                 ReplicaProblem::NotReady(format!(
                     "{who} fails its {kind} check: {}",
-                    first_line(&check.message)
+                    self.redactor.shown(self.id, &first_line(&check.message))
                 ))
             }
             _ if text.is_empty() => ReplicaProblem::Starting(match alloc.status {

@@ -1,8 +1,8 @@
 //! Converts the versions of a job to the API's JSON type, each with its changes.
 
 use crate::model::jobs::job::JobSpec;
-use crate::query::access::passwords::ReportRedactor;
-use crate::query::access::{diff, passwords};
+use crate::query::access::diff;
+use crate::query::access::values::ReportRedactor;
 use crate::query::deployments::deployment;
 use crate::query::images::image;
 use crate::state::{Job, JobChange, State};
@@ -15,9 +15,8 @@ pub fn versions(
     show_passwords: bool,
     redactor: &ReportRedactor,
 ) -> Vec<JobVersionRow> {
-    let hidden = (!show_passwords).then(|| passwords::of_job(state, job.spec()));
     let changes =
-        |before: &JobSpec, after: &JobSpec| diff::of_jobs(Some(before), after, hidden.as_ref());
+        |before: &JobSpec, after: &JobSpec| diff::of_jobs(Some(before), after, show_passwords);
     let deployment = |version: u64| {
         let mut known = state.deployments_of(job).rev();
         known.find(|known| known.version == version)
@@ -40,7 +39,7 @@ pub fn versions(
             deployment: deployment(version.version).map(|known| VersionDeployment {
                 id: known.id.to_string(),
                 status: known.status.into(),
-                reason: deployment::sentence(state, known, &known.reason, redactor),
+                reason: deployment::sentence(known, &known.reason, redactor),
             }),
             changes: before
                 .replace(&version.spec)

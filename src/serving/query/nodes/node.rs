@@ -4,7 +4,7 @@ use crate::model::nodes::capability::Capabilities;
 use crate::model::nodes::node::{Node, NodeState};
 use crate::model::reason::Reason;
 use crate::model::time::Timestamp;
-use crate::query::access::passwords::ReportRedactor;
+use crate::query::access::values::ReportRedactor;
 use crate::query::allocations::allocation;
 use crate::query::nodes::drain;
 use crate::rpc::v1::NodeStats;

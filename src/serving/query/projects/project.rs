@@ -10,7 +10,7 @@ use crate::model::projects::quota::Measure;
 use crate::model::time::Timestamp;
 use crate::model::values::resources::Resources;
 use crate::planner::scheduler::share;
-use crate::query::access::passwords::ReportRedactor;
+use crate::query::access::values::ReportRedactor;
 use crate::query::allocations::unplaced;
 use crate::query::jobs::job;
 use crate::query::projects::ownership;

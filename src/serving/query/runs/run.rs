@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value as Json;
 
-use crate::jobfile::passwords::Passwords;
+use crate::jobfile::values::{HIDDEN, hide_value};
 use crate::model::access::Digest;
 use crate::model::jobs::allocation::ReportKind;
 use crate::model::name::JobId;
@@ -13,8 +13,9 @@ use crate::model::runs::run::{LedgerEntry, RunStatus as Status, StepStatus};
 use crate::model::runs::workflow::{Gate, GateCondition, Step, StepAction, TimeoutAction};
 use crate::model::time::{Millis, Timestamp};
 use crate::model::values::expression::Value;
-use crate::query::access::passwords::ReportRedactor;
+use crate::query::access::values::{ReportRedactor, Visibility};
 use crate::query::allocations::unplaced::no_node_reason;
+use crate::server::known_inputs;
 use crate::state::runs::{Cell, Run, StepState, chain_hash};
 use crate::state::snapshots::restore_pause::REHEARSAL_WAIT;
 use crate::state::{Job, State};
@@ -61,22 +62,20 @@ impl Message {
     }
 }
 
-/// The reasons of a run that can quote another job.
-fn child_reasons(run: &Run) -> Vec<&Reason> {
+/// The reasons of a run, its steps and their cells.
+fn reasons(run: &Run) -> Vec<&Reason> {
     let mut all = vec![&run.reason];
-    for (step, known) in run.workflow.steps.iter().zip(&run.steps) {
-        if matches!(step.action, StepAction::Job(_)) {
-            all.push(&known.reason);
-            all.extend(known.cells.iter().map(|(_, cell)| &cell.reason));
-        }
+    for known in &run.steps {
+        all.push(&known.reason);
+        all.extend(known.cells.iter().map(|(_, cell)| &cell.reason));
     }
     all
 }
 
 /// The sentence of a run's reason, as a caller may see it.
-pub(crate) fn reason(state: &State, run: &Run, redactor: &ReportRedactor) -> String {
+pub(crate) fn reason(run: &Run, redactor: &ReportRedactor) -> String {
     let mut text = run.reason.sentence();
-    redactor.hide_of_run(state, run, &[&run.reason], [&mut text]);
+    redactor.hide_of_run(run, &[&run.reason], [&mut text]);
     text
 }
 
@@ -96,7 +95,7 @@ pub fn row(state: &State, now: Timestamp, run: &Run, redactor: &ReportRedactor) 
         _ => Message::of(&run.reason),
     };
     let texts = message.summary.iter_mut().chain([&mut message.text]);
-    redactor.hide_of_run(state, run, &child_reasons(run), texts);
+    redactor.hide_of_run(run, &reasons(run), texts);
     RunRow {
         project: run.id.job.project.to_string(),
         job: run.id.job.name.to_string(),
@@ -306,9 +305,8 @@ fn of_question(now: Timestamp, run: &Run, question: QuestionRow) -> Message {
     Message::with_command(summary, "", command)
 }
 
-/// The tree of a run, with or without the passwords in its inputs.
-pub fn status(state: &State, now: Timestamp, run: &Run, sees_passwords: bool) -> RunStatus {
-    let redactor = &ReportRedactor::except(move |_| sees_passwords);
+/// The tree of a run, as a caller may see it.
+pub fn status(state: &State, now: Timestamp, run: &Run, redactor: &ReportRedactor) -> RunStatus {
     let steps = run.workflow.steps.iter().zip(&run.steps).zip(0..);
     let tree = steps.map(|((step, known), index)| step_row(state, now, run, (index, step, known)));
     let mut status = RunStatus {
@@ -321,60 +319,68 @@ pub fn status(state: &State, now: Timestamp, run: &Run, sees_passwords: bool) ->
     };
     let mut texts = Vec::new();
     for step in &mut status.tree {
-        texts.extend(step.last_failure.iter_mut().chain([&mut step.message]));
-        texts.extend(step.shown.iter_mut().map(|cell| &mut cell.message));
+        texts.extend(
+            step.last_failure.iter_mut().chain(&mut step.summary).chain([&mut step.message]),
+        );
+        for cell in &mut step.shown {
+            texts.extend(cell.summary.iter_mut().chain([&mut cell.message]));
+            texts.extend(cell.question.iter_mut().map(|question| &mut question.text));
+        }
     }
-    redactor.hide_of_run(state, run, &child_reasons(run), texts);
-    if !sees_passwords && let Some(entries) = hidden_entries(state, run, redactor) {
-        let known = Passwords::hide_inputs(&mut status.inputs);
-        let cells = status.tree.iter_mut().flat_map(|step| &mut step.shown);
-        let of_cells =
-            cells.flat_map(|cell| cell.matrix.values_mut().chain(cell.outputs.values_mut()));
-        of_cells.chain(status.outputs.values_mut()).for_each(|value| known.hide_in(value));
-        let head = entries.iter().fold(Digest::default(), |head, one| chain_hash(&head, one));
-        status.ledger = head.to_string();
+    redactor.hide_of_run(run, &reasons(run), texts);
+    let visibility = redactor.visibility(&run.id.job);
+    if visibility == Visibility::Values {
+        return status;
     }
+    status.inputs.values_mut().for_each(hide_value);
+    let inputs = known_inputs(run);
+    let without_inputs = |value: &mut Json| {
+        let whole = value.to_string();
+        let mut text = whole.clone();
+        inputs.replace_in(&mut text);
+        if text != whole {
+            hide_value(value);
+        }
+    };
+    let mut outputs = Vec::from_iter(status.outputs.values_mut());
+    for cell in status.tree.iter_mut().flat_map(|step| &mut step.shown) {
+        cell.matrix.values_mut().for_each(without_inputs);
+        outputs.extend(cell.outputs.values_mut());
+    }
+    match visibility {
+        Visibility::Causes => outputs.into_iter().for_each(hide_value),
+        _ => outputs.into_iter().for_each(without_inputs),
+    }
+    let entries = hidden_entries(run, redactor);
+    let head = entries.iter().fold(Digest::default(), |head, one| chain_hash(&head, one));
+    status.ledger = head.to_string();
     status
 }
 
-/// The address of a run's webhook, which release 0.2.0 wrote into the ledger.
-fn webhook_address(run: &Run) -> Option<&str> {
+/// Release 0.2.0 wrote the address of a run's webhook into the ledger.
+fn without_webhook(run: &Run, text: &Reason) -> String {
     let address = run.workflow.on_failure.as_ref().map(|notice| notice.webhook.as_str());
-    address.filter(|address| !address.is_empty())
+    match address.filter(|address| !address.is_empty()) {
+        Some(address) => text.sentence().replace(address, "the webhook"),
+        None => text.sentence(),
+    }
 }
 
-/// The entries of a run's ledger without passwords; none if they and its inputs have none.
-fn hidden_entries(state: &State, run: &Run, redactor: &ReportRedactor) -> Option<Vec<LedgerEntry>> {
+/// The entries of a run's ledger, for a caller that may not see its values.
+fn hidden_entries(run: &Run, redactor: &ReportRedactor) -> Vec<LedgerEntry> {
     let mut entries: Vec<_> = run.ledger.iter().map(|entry| (**entry).clone()).collect();
-    let mut quoting: Vec<_> = entries
-        .iter_mut()
-        .filter(|entry| !entry.text.reports().is_empty())
-        .map(|entry| (entry.text.sentence(), entry))
-        // `ledger` replaces the whole address.
-        .filter(|(text, _)| webhook_address(run).is_none_or(|address| !text.contains(address)))
-        .collect();
-    let reasons: Vec<&Reason> = run.ledger.iter().map(|entry| &entry.text).collect();
-    redactor.hide_of_run(state, run, &reasons, quoting.iter_mut().map(|(text, _)| text));
-    let mut is_changed = false;
-    for (text, entry) in quoting {
-        if text != entry.text.sentence() {
+    let mut texts = Vec::from_iter(entries.iter().map(|entry| without_webhook(run, &entry.text)));
+    let reasons = Vec::from_iter(run.ledger.iter().map(|entry| &entry.text));
+    redactor.hide_of_run(run, &reasons, &mut texts);
+    for (entry, text) in entries.iter_mut().zip(texts) {
+        if entry.what == "created" && !run.inputs.is_empty() {
+            let inputs = run.inputs.keys().map(|name| format!("{name}={HIDDEN}"));
+            entry.text = Vec::from_iter(inputs).join(" ").into();
+        } else if text != entry.text.sentence() {
             entry.text = text.into();
-            is_changed = true;
         }
     }
-    let mut inputs = json(&run.inputs);
-    Passwords::hide_inputs(&mut inputs);
-    if inputs == json(&run.inputs) {
-        return is_changed.then_some(entries);
-    }
-    let pair = |(name, value): (&String, &Json)| match value {
-        Json::String(text) => format!("{name}={text}"),
-        other => format!("{name}={other}"),
-    };
-    if let Some(created) = entries.iter_mut().find(|entry| entry.what == "created") {
-        created.text = Vec::from_iter(inputs.iter().map(pair)).join(" ").into();
-    }
-    Some(entries)
+    entries
 }
 
 fn step_row(
@@ -465,34 +471,30 @@ fn step_row(
     }
 }
 
-/// The ledger of a run without passwords, with the hash after each entry. The stored hashes would
-/// confirm a guess, so a caller that does not see passwords gets those of the entries as shown.
-pub fn ledger(state: &State, run: &Run, server: String, sees_passwords: bool) -> Ledger {
-    let hidden = hidden_entries(state, run, &ReportRedactor::except(move |_| sees_passwords));
+/// The ledger of a run, with the hash after each entry. The stored hashes would confirm a guess, so
+/// a caller that does not see values gets those of the entries as shown.
+pub fn ledger(run: &Run, server: String, redactor: &ReportRedactor) -> Ledger {
+    let sees_values = redactor.visibility(&run.id.job) == Visibility::Values;
+    let hidden = (!sees_values).then(|| hidden_entries(run, redactor));
     let mut hash = Digest::default();
-    let shown = |text: &str| match webhook_address(run) {
-        Some(address) => text.replace(address, "the webhook"),
-        None => text.to_owned(),
-    };
     let entries = run.ledger.iter().enumerate().map(|(index, stored)| {
         let stored: &LedgerEntry = stored;
         let entry = hidden.as_ref().map_or(stored, |all| &all[index]);
-        hash = chain_hash(&hash, if sees_passwords { stored } else { entry });
+        hash = chain_hash(&hash, entry);
         LedgerRow {
             at: entry.at.into(),
             step: entry.step.clone(),
             what: entry.what.clone(),
             by: entry.by.clone(),
-            text: shown(&entry.text.sentence()),
+            text: without_webhook(run, &entry.text),
             reason_code: stored.text.reason_code(),
             hash: hash.to_string(),
         }
     });
     let entries = entries.collect();
-    let is_stored = sees_passwords || hidden.is_none();
     Ledger {
         entries,
-        hash: if is_stored { run.head.to_string() } else { hash.to_string() },
+        hash: if sees_values { run.head.to_string() } else { hash.to_string() },
         server,
     }
 }

@@ -74,7 +74,7 @@ fn the_status_has_the_warning_of_an_agent_that_made_a_volume_again() {
         cluster.now,
         &id,
         cluster.state.job(&id).unwrap(),
-        &Default::default(),
+        &unredacted(),
     );
     let expected = "db.0: its volume was deleted".to_owned();
     assert!(status.start_warnings.contains(&expected) && status.warnings.contains(&expected));

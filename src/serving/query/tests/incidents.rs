@@ -54,7 +54,7 @@ impl Cluster {
     }
 
     fn status_of(&self, id: &JobId) -> JobStatus {
-        job::status(&self.state, self.now, id, self.state.job(id).unwrap(), &Default::default())
+        job::status(&self.state, self.now, id, self.state.job(id).unwrap(), &unredacted())
     }
 
     fn failures_with(&self, words: &str) -> Vec<EventRow> {

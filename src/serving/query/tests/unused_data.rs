@@ -147,7 +147,7 @@ impl Cluster {
     fn planned(&self, file: &str) -> String {
         let spec = one(file, Format::Yaml);
         let renamed = unused_data::of_new_job(&self.state, &spec, &[], &|_| true);
-        [unused_data::of_version(&self.state, &spec), renamed].concat().join("\n")
+        [unused_data::of_change(&self.state, &spec), renamed].concat().join("\n")
     }
 
     fn status_warnings(&self) -> String {
@@ -339,7 +339,9 @@ fn a_respelled_volume_with_data_gets_one_warning() {
         )
     };
     let cluster = Cluster::running(&file("a_b_data"));
-    let all = submission::warnings(&cluster.state, &one(&file("a-b_data"), Format::Yaml), &[]);
+    let spec = one(&file("a-b_data"), Format::Yaml);
+    let mut all = submission::warnings(&cluster.state, &spec, &[]);
+    all.extend(unused_data::of_change(&cluster.state, &spec));
     assert_eq!(all.len(), 1, "{all:?}");
     assert!(all[0].contains(REPLACED) && all[0].contains("two applications"), "{all:?}");
 }
@@ -490,7 +492,7 @@ fn a_commit_that_renames_a_separate_application_names_its_volume() {
     let cluster = Cluster::running(&file("wiki"));
     let [wiki, docs] = ["wiki", "docs"].map(|name| one(&file(name), Format::Yaml));
     let is_owned = |job: &JobId| *job == wiki.id();
-    let renamed = unused_data::of_commit(&cluster.state, &[&docs], &is_owned).concat();
+    let renamed = unused_data::of_commit(&cluster.state, &[&docs], &is_owned).remove(0).1;
     assert!(renamed.contains(&format!("volume default.wiki_data on n0 {REPLACED}")), "{renamed}");
     assert!(unused_data::of_commit(&cluster.state, &[&wiki, &docs], &is_owned).is_empty());
     assert!(unused_data::of_commit(&cluster.state, &[&docs], &|_| false).is_empty());

@@ -43,7 +43,8 @@ fn a_step_is_waiting_until_its_agent_has_the_volume() {
         let agent_id = cluster.state.node(&alloc.node).unwrap().agent_id;
         cluster.apply(Command::ReportAllocs { node: alloc.node.clone(), agent_id, reports });
         let run = cluster.state.runs().of(&id).next().unwrap();
-        let found = crate::query::runs::run::status(&cluster.state, cluster.now, run, true);
+        let found =
+            crate::query::runs::run::status(&cluster.state, cluster.now, run, &Default::default());
         assert_eq!(
             (found.tree[0].state.as_str(), found.tree[0].message.as_str()),
             (shown, message)

@@ -15,17 +15,16 @@ const WARNINGS_SHOWN: usize = 10;
 
 /// The warnings at the submission of a job, together with the other jobs of its `file`.
 pub fn warnings(state: &State, spec: &JobSpec, file: &[JobSpec]) -> Vec<String> {
-    let mut all = unused_data::of_version(state, spec);
-    // The warning about the data of a respelled volume has the same remedy.
-    let respelled = if all.is_empty() { respelled_volume(state, spec) } else { None };
+    // The refusal for the data of a respelled volume has the same remedy.
+    let is_refused = !state.data_left_by(spec).is_empty();
+    let respelled = if is_refused { None } else { respelled_volume(state, spec) };
     let others = respelled.into_iter().chain(artifacts_in_memory(spec));
     let others = others.chain(unused_data::unconfirmed_warning(state, spec));
     let others = others.chain(unused_data::unlisted_nodes(state, spec));
     let others = others.chain(constraints::warnings(state, spec, file));
     let others = others.chain(records::warnings(state, spec));
     let others = others.chain(refused_relative_path(state, spec));
-    all.extend(others.take(WARNINGS_SHOWN).map(|text| format!("job {}: {text}", spec.id())));
-    all
+    others.take(WARNINGS_SHOWN).map(|text| format!("job {}: {text}", spec.id())).collect()
 }
 
 /// The warnings for a restart or a rollback, which deploy a stored version again.

@@ -26,15 +26,19 @@ pub(super) fn is_respelled(old: &str, new: &str) -> bool {
     old != new && normalize_name(old) == normalize_name(new)
 }
 
-/// The warnings for a job's next version, each with the job's name. `orch run` asks before it submits
-/// a job that has any.
-pub fn of_version(state: &State, spec: &JobSpec) -> Vec<String> {
+/// The data that a job would no longer get with its next version, each with the job's name.
+pub fn of_change(state: &State, spec: &JobSpec) -> Vec<String> {
     let id = spec.id();
-    left_by(state, spec).into_iter().map(|text| format!("job {id}: {text}")).collect()
+    let stored = state.job(&id).filter(|job| !job.purged);
+    // What holds for the stored version too is in the job's status.
+    let known = stored.map(|job| older_copies(state, job.spec())).into_iter().flatten();
+    let known = Vec::from_iter(known);
+    let new = left_by(state, spec).into_iter().filter(|text| !known.contains(text));
+    new.map(|text| format!("job {id}: {text}")).collect()
 }
 
 /// The warnings for a new job that seems to continue another, with the other jobs of its `file`.
-/// `orch run` asks for these too. `may_read` limits the other projects that they name.
+/// `may_read` limits the other projects that they name.
 pub fn of_new_job(
     state: &State,
     spec: &JobSpec,
@@ -46,22 +50,27 @@ pub fn of_new_job(
     left.map(|data| format!("job {id}: {}", with_remedy(&id, &data))).collect()
 }
 
-/// The warnings for all jobs of a source's commit. `is_owned` tells the jobs that the source has now,
-/// since only those leave with a commit.
+/// The data that the jobs of a source's commit would no longer get. `is_owned` tells the jobs that
+/// the source has now, since only those leave with a commit.
 pub fn of_commit(
     state: &State,
     jobs: &[&JobSpec],
     is_owned: &dyn Fn(&JobId) -> bool,
-) -> Vec<String> {
-    let mut all: Vec<_> = jobs.iter().flat_map(|spec| of_version(state, spec)).collect();
-    let renamed = renamed_by_commit(state, jobs, is_owned).into_iter();
-    all.extend(renamed.map(|(id, data)| format!("job {id}: {}", with_remedy(&id, &data))));
+) -> Vec<(JobId, String)> {
+    let mut all = Vec::new();
+    for spec in jobs {
+        all.extend(of_change(state, spec).into_iter().map(|text| (spec.id(), text)));
+    }
+    for (id, data) in renamed_by_commit(state, jobs, is_owned) {
+        let text = format!("job {id}: {}", with_remedy(&id, &data));
+        all.push((id, text));
+    }
     all
 }
 
 /// The data of the jobs that those which a commit adds seem to continue, also if they have left with
 /// an earlier commit.
-pub fn renamed_by_commit(
+fn renamed_by_commit(
     state: &State,
     jobs: &[&JobSpec],
     is_owned: &dyn Fn(&JobId) -> bool,

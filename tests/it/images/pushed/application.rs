@@ -54,16 +54,16 @@ fn a_build_reaches_each_node_also_after_the_loss_of_its_server() {
     let build = format!("{laptop}; orch run --build compose.yaml --timeout 100s");
 
     shell.write("code/code", "one\n");
-    shell.run(&build).ok().says(&["sent 2 of 2 layers", "app version 1 is up"]);
+    shell.run(&build).ok().says(&["built 2 images", "app version 1 is up"]);
     wait_for_files(&shell, "shop/app", "/code /seen", "one one");
     let tags =
         docker_at(Some(&first.socket()), &["images", "--format", "{{.Repository}}"]).unwrap();
     assert!(tags.lines().all(|tag| tag.starts_with("orch.invalid/shop/")), "{tags}");
-    shell.run(&build).ok().says(&["sent 0 of 2 layers", "app version 1 is up"]);
+    shell.run(&build).ok().says(&["sent 0", "unchanged: "]);
 
     // The service starts after the migration of its own build.
     shell.write("code/code", "two\n");
-    shell.run(&build).ok().says(&["sent 1 of 2 layers", "app: ~ image", "app version 2 is up"]);
+    shell.run(&build).ok().says(&["changes: the image", "app version 2 is up"]);
     wait_for_files(&shell, "shop/app", "/code /seen", "two two");
 
     // All pushes went to s2.

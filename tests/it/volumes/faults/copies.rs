@@ -75,7 +75,7 @@ fn the_outdated_copies_can_be_chosen_after_the_source_of_a_move_back_has_died() 
     site.kill_host("n2");
     site.cluster.wait_for_node("n2", "lost");
 
-    let choose = "orch volume use shop_data --node n1";
+    let choose = "orch volume use shop_data --node n1 --yes";
     site.shows("orch status shop/db", choose);
     site.shell.run(choose).ok().says(&["newer writes"]);
     site.wait_for_move("cancelled");
@@ -96,7 +96,7 @@ fn a_choice_names_the_files_of_a_service_that_has_returned_without_them() {
     site.shell.run("orch node remove n2").ok();
     site.has_no_table("shop/app");
 
-    site.shell.run("orch volume use shop_data --node n1 2> warnings").ok();
+    site.shell.run("orch volume use shop_data --node n1 --yes 2> warnings").ok();
     site.has_rows("shop/db", "n1", 1000);
     site.shell.run("grep -o 'orch volume save .*' warnings > commands; sh commands").ok();
     site.has_rows("shop/app", "n1", 1000);
@@ -142,7 +142,7 @@ fn a_host_that_returns_after_a_restore_raises_an_alert_and_can_be_chosen() {
     site.has_rows("db", "n2", 1000);
 
     site.cluster.process("n1").signal(Signal::CONT);
-    let choose = "orch volume use data --node n1";
+    let choose = "orch volume use data --node n1 --yes";
     site.shows("orch alert ls", "VolumeCopyReturned");
     site.shell.run("orch status db").ok().says(&["has returned", "last written by db", choose]);
     site.has_rows("db", "n2", 1000);

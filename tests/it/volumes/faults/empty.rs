@@ -46,7 +46,7 @@ fn a_version_with_another_volume_or_runtime_names_the_data_that_it_leaves() {
     site.has_no_table("notes");
     shell.run("orch stop notes --wait; orch volume save notes file --runtime process").ok();
     shell.run("orch volume restore notes file --runtime docker; orch start notes").ok();
-    shell.run("orch volume rm notes --runtime process").ok();
+    shell.run("orch volume rm notes --runtime process --yes").ok();
     site.has_rows("notes", "n1", 1000);
     site.lacks("orch status notes", REPLACED);
 }

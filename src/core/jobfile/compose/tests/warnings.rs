@@ -46,7 +46,7 @@ fn warnings(text: &str, files: &[(&str, &str)]) -> Vec<String> {
 
 #[test]
 fn an_unset_variable_in_a_file_of_variables_is_named_once() {
-    let variables = "NAME=Xk3$tr0ng9\nAGAIN=$tr0ng9\nQUOTED='a$b'\nSET=$TAG$NAME${NONE:-x}\n";
+    let variables = "NAME=Xk3${tr0ng9}\nAGAIN=$tr0ng9\nQUOTED='a$b'\nSET=$TAG$NAME${NONE:-x}\n";
     let warning = ".env: variable tr0ng9 is not set; an empty text is used";
     assert_eq!(warnings(&with_keys(""), &[(".env", variables)]), [warning]);
     let files = [("db/c.yaml", "services: { db: { image: x } }"), ("db/.env", variables)];
@@ -73,23 +73,6 @@ fn the_rest_of_a_password_is_not_named_as_a_variable() {
     );
     let found = warnings(&with_keys("environment: { PW: $DB_PASSWORD }"), &[]);
     assert_eq!(found, ["variable DB_PASSWORD is not set; an empty text is used"]);
-}
-
-#[test]
-fn a_password_that_stays_visible_is_named_without_its_value() {
-    let variables = "X_PASSWORD=hush-1\nLINE=as $X_PASSWORD\nDB_PASSWORD=postgres\n";
-    let of = |keys: &str| warnings(&with_keys(keys), &[(".env", variables)]);
-    let warning = "a: command shows the value of X_PASSWORD to all readers of the job; to hide it, \
-                   add X_PASSWORD: ${X_PASSWORD} to the service's environment";
-    assert_eq!(of("command: [login, '${X_PASSWORD}']"), [warning]);
-    assert_eq!(of("command: [login, '${LINE}']"), [warning]);
-    for keys in [
-        "command: [login, '${X_PASSWORD}'], environment: { X_PASSWORD: '${X_PASSWORD}' }",
-        "command: [redis-cli, -a, '${X_PASSWORD}']",
-        "command: [psql, -U, postgres]",
-    ] {
-        assert_eq!(of(keys), Vec::<String>::new(), "{keys}");
-    }
 }
 
 #[test]

@@ -3,9 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use super::{ReleasedJobStatus, UndoPlan, UndoRefusal};
+use super::{UndoPlan, UndoRefusal};
 use crate::model::deployments::release::{Release, ReleaseEnd};
 use crate::model::name::{JobId, JobName};
+use crate::state::deployments::verdict::Verdict;
 use crate::state::machine::cost;
 use crate::state::proxies::expose::{fixed_routes_of, route_count};
 use crate::state::{ApplyContext, State};
@@ -13,7 +14,7 @@ use crate::state::{ApplyContext, State};
 impl State {
     fn can_answer(&self, id: &JobId) -> bool {
         self.totals_of(id).available > 0
-            && matches!(self.job_progress(id), ReleasedJobStatus::Up | ReleasedJobStatus::Deploying)
+            && matches!(self.current_verdict(id), Verdict::Up | Verdict::Waiting)
     }
 
     /// Whether no request depends any longer on a job whose return is deferred.
@@ -23,7 +24,7 @@ impl State {
             other != id
                 && other.project == id.project
                 && release.jobs.contains_key(&other.name)
-                && self.job_progress(other) != ReleasedJobStatus::Up
+                && !self.is_up(other)
         };
         !self.can_answer(id)
             || !routes.iter().flat_map(|place| self.route_claimants(place)).any(is_awaited)

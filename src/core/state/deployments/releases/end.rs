@@ -63,8 +63,10 @@ impl ApplyContext<'_> {
         match self.state.release_decision(&release) {
             ReleaseDecision::Continue | ReleaseDecision::AwaitRuns => {}
             ReleaseDecision::Undo(failed) => {
-                if let Err(rejected) = self.undo_release(id, &BTreeSet::new(), &release.by) {
-                    release.undo_refusal = Some(rejected.message);
+                let refusal = self.undo_conflict(&release).map(|conflict| conflict.to_string());
+                let mut undo = || self.undo_release(id, &BTreeSet::new(), &release.by).err();
+                if let Some(why) = refusal.or_else(|| Some(undo()?.message)) {
+                    release.undo_refusal = Some(why);
                     self.close_release(release, ReleaseEnd::Failed, Some(failed));
                 }
             }

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use crate::model::deployments::deployment::DeploymentStatus;
 use crate::model::deployments::release::{Release, ReleaseEnd};
 use crate::model::jobs::job::JobKind;
 use crate::model::name::{JobId, JobName};
-use crate::state::{Job, JobChange, JobOutcome, State};
+use crate::state::deployments::verdict::Verdict;
+use crate::state::{Job, JobChange, State};
 
 /// Where a job stands with the definition that a release has given it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,6 +30,18 @@ pub enum ReleaseStatus {
     /// It is open, and one of its jobs has failed. An atomic one is about to be undone.
     Blocked,
     Ended(ReleaseEnd),
+}
+
+impl From<Verdict> for ReleasedJobStatus {
+    fn from(verdict: Verdict) -> Self {
+        match verdict {
+            Verdict::Up => Self::Up,
+            Verdict::Waiting => Self::Deploying,
+            Verdict::Stopped => Self::Stopped,
+            Verdict::RunFailed | Verdict::DeploymentFailed(_) => Self::Failed,
+            Verdict::Superseded => Self::Redefined,
+        }
+    }
 }
 
 impl ReleaseStatus {
@@ -75,29 +87,6 @@ impl Job {
 }
 
 impl State {
-    /// Where a job stands with its current definition.
-    pub fn job_progress(&self, id: &JobId) -> ReleasedJobStatus {
-        let Some(job) = self.job(id).filter(|job| !job.stopped) else {
-            return ReleasedJobStatus::Stopped;
-        };
-        let needs_replica = match (job.spec().kind, job.outcome) {
-            (_, Some(JobOutcome::Failed)) => return ReleasedJobStatus::Failed,
-            (JobKind::Workflow | JobKind::Framework, _) | (_, Some(JobOutcome::Complete)) => {
-                return ReleasedJobStatus::Up;
-            }
-            (JobKind::Batch { .. }, None) => return ReleasedJobStatus::Deploying,
-            (JobKind::Service { .. }, None) => job.replicas() > 0,
-            (JobKind::System, None) => self.live_count(id) > 0,
-        };
-        // A job that has crashed since its deployment can't take over from one that leaves.
-        let serves = !needs_replica || self.totals_of(id).available > 0;
-        match self.latest_deployment(job).map(|latest| latest.status) {
-            Some(DeploymentStatus::Successful) if serves => ReleasedJobStatus::Up,
-            Some(DeploymentStatus::Failed) => ReleasedJobStatus::Failed,
-            _ => ReleasedJobStatus::Deploying,
-        }
-    }
-
     /// Where a job stands that a release has given `definition`.
     fn status_of(&self, release: &Release, name: &JobName, definition: u64) -> ReleasedJobStatus {
         let id = release.id.job(name);
@@ -105,7 +94,9 @@ impl State {
             None => ReleasedJobStatus::Stopped,
             Some(_) if release.deleted.contains_key(name) => ReleasedJobStatus::Stopped,
             Some(job) if job.definition() == definition => match release.end {
-                _ if job.stopped || !release.deferred.contains_key(name) => self.job_progress(&id),
+                _ if job.stopped || !release.deferred.contains_key(name) => {
+                    self.current_verdict(&id).into()
+                }
                 None => ReleasedJobStatus::Deploying,
                 Some(_) => ReleasedJobStatus::Failed,
             },
@@ -216,7 +207,7 @@ impl State {
     /// The last version of a job that was healthy or has completed; none if the job is stopped.
     pub(super) fn last_good_version(&self, id: &JobId) -> Option<u64> {
         let job = self.job(id).filter(|job| !job.stopped)?;
-        if self.job_progress(id) == ReleasedJobStatus::Up {
+        if self.is_up(id) {
             return Some(job.current().version);
         }
         if job.is_batch() {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ReleaseDecision, ReleasedJobStatus};
+use super::ReleaseDecision;
 use crate::limits::{RELEASE_JOBS_MAX, RELEASE_WORK_MS};
 use crate::model::deployments::release::{Release, ReleaseId, ReleasedJob};
 use crate::model::jobs::dependency::topological_ranks;
@@ -260,7 +260,7 @@ impl ApplyContext<'_> {
             let id = release.job(name);
             let mut needs = self.state.job(&id).into_iter().flat_map(|job| &job.spec().depends_on);
             changed.contains(&id)
-                || self.state.job_progress(&id) != ReleasedJobStatus::Up
+                || !self.state.is_up(&id)
                 || needs.any(|needed| needed.restart && changed.contains(&needed.job))
         });
         let mut removing = BTreeMap::new();

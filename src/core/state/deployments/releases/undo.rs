@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::{ReleaseReply, ReleasedJobStatus};
+use super::ReleaseReply;
 use crate::limits::UNDO_WORK_MS;
 use crate::model::configuration::secret::SecretId;
 use crate::model::deployments::release::{
@@ -13,6 +13,8 @@ use crate::model::deployments::release::{
 use crate::model::jobs::dependency::topological_ranks;
 use crate::model::jobs::job::{JobKind, JobSpec};
 use crate::model::name::{JobId, JobName};
+use crate::state::deployments::conflicts::ReturnConflict;
+use crate::state::format::Rule;
 use crate::state::jobs::Reversion;
 use crate::state::jobs::schema_migrations::Withdrawal;
 use crate::state::machine::backlog::FollowUp;
@@ -33,6 +35,13 @@ pub struct UndoPlan {
     pub unchanged: Vec<JobId>,
     /// The versions of other jobs that are withdrawn, because they wait for a batch job that returns.
     pub withdrawn: Vec<Withdrawal>,
+}
+
+impl UndoPlan {
+    /// The versions to which jobs return.
+    pub fn specs(&self) -> Vec<&JobSpec> {
+        self.returns.iter().map(|target| &*target.spec).collect()
+    }
 }
 
 /// The version to which a job returns.
@@ -130,6 +139,16 @@ impl ApplyContext<'_> {
         Ok(Reply::Release(Box::new(reply)))
     }
 
+    /// What keeps the cluster from undoing a release without an operator.
+    pub(super) fn undo_conflict(&self, release: &Release) -> Option<ReturnConflict> {
+        if !self.state.has(Rule::CheckedUndos) {
+            return None;
+        }
+        let plan = self.plan_undo(release, &BTreeSet::new()).ok()?;
+        self.work.add_each(self.state.jobs_of(&release.id.project).count(), cost::LOOKUP);
+        self.state.return_conflict(&plan.specs(), false)
+    }
+
     /// A refusal may leave a part of the changes.
     fn try_undo(
         &mut self,
@@ -153,7 +172,7 @@ impl ApplyContext<'_> {
         let end = if failed.is_some() { ReleaseEnd::Failed } else { ReleaseEnd::Superseded };
         self.close_release(undone, end, failed);
 
-        let is_up = |job: &JobId| self.state.job_progress(job) == ReleasedJobStatus::Up;
+        let is_up = |job: &JobId| self.state.is_up(job);
         let returning = plan.returns.iter().map(|target| &target.job);
         for job in returning.chain(plan.unchanged.iter().filter(|job| !is_up(job))) {
             self.add_released_job(&mut release, job);
@@ -179,7 +198,7 @@ impl ApplyContext<'_> {
     /// Whether an undo has restarted a job that was up, or will when a deferred job returns.
     fn is_restarted(&self, undo: &Release, id: &JobId) -> bool {
         let mut needs = self.state.job(id).into_iter().flat_map(|job| &job.spec().depends_on);
-        self.state.job_progress(id) != ReleasedJobStatus::Up
+        !self.state.is_up(id)
             || needs.any(|needed| {
                 needed.restart
                     && needed.job.project == id.project

@@ -206,6 +206,9 @@ fn has_paths(order: &LaunchSpec) -> bool {
     order.spec.volumes.iter().any(is_path)
 }
 
+/// How long a removal is waited for that has begun earlier.
+const OTHER_REMOVAL_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
+
 /// Removes a container, running or not; with `volumes`, also those that the engine has made for it.
 pub(crate) async fn remove(
     engine: &Engine,
@@ -216,8 +219,15 @@ pub(crate) async fn remove(
     let volumes = volumes && check_own_unmounted(engine, container).await.is_ok();
     let options = RemoveContainerOptionsBuilder::new().force(true).v(volumes).build();
     match engine.remove_container(container, Some(options)).await {
-        // It is already being removed.
-        Err(e) if is_conflict(&e) => Ok(()),
+        // It is already being removed, and keeps its volumes until that has ended.
+        Err(e) if is_conflict(&e) => {
+            let deadline = tokio::time::Instant::now() + OTHER_REMOVAL_TIMEOUT;
+            while engine.inspect(container).await.is_ok() && tokio::time::Instant::now() < deadline
+            {
+                tokio::time::sleep(OTHER_REMOVAL_TIMEOUT / 200).await;
+            }
+            Ok(())
+        }
         other => other.map_err(error),
     }
 }

@@ -65,6 +65,8 @@ pub(crate) struct Replica {
     ejected_until: AtomicU64,
     /// Whether the last attempt could not connect.
     pub(crate) is_unreachable: AtomicBool,
+    /// Whether `route_checks` has connected to it.
+    pub(crate) was_reached: AtomicBool,
     /// The datagrams since its last reply, and the time of the last one.
     unanswered: AtomicU32,
     asked_at: AtomicU64,
@@ -87,6 +89,7 @@ impl Replica {
             failures: AtomicU32::new(0),
             ejected_at: AtomicU64::new(0),
             is_unreachable: false.into(),
+            was_reached: false.into(),
             ejected_until: AtomicU64::new(0),
             unanswered: AtomicU32::new(0),
             asked_at: AtomicU64::new(0),

@@ -7,14 +7,12 @@ use axum::{Json, Router};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use super::follow::{has_unready_system_job, is_failure, retract, summary};
+use super::summary::summary;
 use super::undo::newest_in_effect;
 use super::*;
-use crate::deployments::progress::WaitTarget;
-use crate::deployments::verdict::JobVerdict;
 use crate::jobfile::{self, Format};
 use crate::jobs::job_file::JobFile;
-use crate::jobs::submit::{PushedDigests, Submission, in_dependency_order};
+use crate::jobs::submit::{Attachments, Submission, in_dependency_order};
 
 /// A file of jobs, each with the job that it depends on.
 fn file(name: &str, jobs: &[(&str, &[&str])]) -> JobFile {
@@ -63,7 +61,6 @@ async fn submit(files: &[JobFile]) -> (Vec<String>, Exit) {
     let context = Context::for_server(&format!("http://{}", listener.local_addr().unwrap()));
     tokio::spawn(async move { axum::serve(listener, router).await });
     let project = &ProjectFlag::default();
-    let pushed = &PushedDigests::new();
     let submission = Submission {
         files,
         project,
@@ -71,7 +68,8 @@ async fn submit(files: &[JobFile]) -> (Vec<String>, Exit) {
         atomic: false,
         pull: false,
         if_version: None,
-        pushed,
+        accept_empty: false,
+        attachments: &Attachments::default(),
     };
     let exit = submission.send(&context).await.map_or_else(|failure| failure.exit, |_| Exit::DONE);
     let paths = paths.lock().clone();
@@ -83,36 +81,6 @@ async fn the_files_of_a_refused_release_are_not_sent_one_by_one() {
     let files = [file("a", &[("a", &[])]), file("b", &[("b", &[])])];
     assert_eq!(submit(&files[..1]).await, (vec!["/v1/jobs".to_owned()], Exit::DONE));
     assert_eq!(submit(&files).await, (vec!["/v1/releases".to_owned()], Exit::NOT_FOUND));
-}
-
-#[tokio::test]
-async fn a_single_job_is_submitted_with_its_pushed_images() {
-    let bodies = Arc::new(Mutex::new(Vec::new()));
-    let seen = bodies.clone();
-    let router = Router::new().fallback(move |uri: Uri, Json(body): Json<Value>| {
-        seen.lock().push((uri.path().to_owned(), body));
-        std::future::ready(Json(json!({"jobs": []})))
-    });
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let context = Context::for_server(&format!("http://{}", listener.local_addr().unwrap()));
-    tokio::spawn(async move { axum::serve(listener, router).await });
-    let digests = json!({"x:latest": {"linux/amd64": "sha256:1"}});
-    let pushed: PushedDigests = serde_json::from_value(digests.clone()).unwrap();
-    let files = [file("a", &[("a", &[])])];
-    let submission = Submission {
-        files: &files,
-        project: &ProjectFlag::default(),
-        removes: &[],
-        atomic: false,
-        pull: false,
-        if_version: Some(3),
-        pushed: &pushed,
-    };
-    submission.send(&context).await.unwrap();
-    let (path, body) = bodies.lock().remove(0);
-    assert_eq!(path, "/v1/releases");
-    assert_eq!(body["pushed"], digests);
-    assert_eq!(body["if_version"], 3);
 }
 
 /// Release 4 of shop, with these fields in the place of the usual ones.
@@ -139,41 +107,21 @@ fn a_failed_release_names_what_runs_what_is_left_and_the_undo() {
     let removals = json!([{"job": "old", "state": "left_undone", "message": "still runs"}]);
     let row = release(&json!({"state": "failed", "removals": removals}));
     assert_eq!(
-        summary(&ReleaseId { project: "shop".parse().unwrap(), number: 4 }, &row),
+        summary(&row, ""),
         "release 4 of shop failed\n  on the new release: web\n  on the old release: worker\n  \
          shop/old: still runs\n  to undo it: orch release undo 4 -p shop"
     );
 }
 
 #[test]
-fn a_removal_that_was_not_done_is_no_success_unless_a_canary_waits() {
-    let with = |state: &str| {
-        let removals = json!([{"job": "old", "state": state, "message": ""}]);
-        release(&json!({"state": "deploying", "removals": removals}))
-    };
-    assert!(!is_failure(&with("stopped"), false) && !is_failure(&with("pending"), true));
-    assert!(is_failure(&with("pending"), false) && is_failure(&with("left_undone"), true));
-}
-
-#[test]
-fn an_undo_that_has_not_returned_all_jobs_is_no_success() {
+fn an_undo_names_the_jobs_that_have_not_returned() {
     let jobs = json!([{
         "job": "web", "after": 2, "state": "failed", "deferred": true, "healthy_new": 1,
         "healthy_other": 0, "message": ""
     }]);
     let row = release(&json!({"undoes": 3, "state": "superseded", "jobs": jobs}));
-    assert!(is_failure(&row, false));
-    let text = summary(&ReleaseId { project: "shop".parse().unwrap(), number: 4 }, &row);
+    let text = summary(&row, "");
     assert!(text.contains("shop/web has not returned"), "{text}");
-    assert!(!is_failure(&release(&json!({"undoes": 3})), false));
-}
-
-#[test]
-fn a_job_of_an_undone_release_is_not_reported_as_up() {
-    let goals = ["shop/web", "shop/db"].map(|id| WaitTarget::new(id.parse().unwrap(), 2));
-    let mut verdicts = [JobVerdict::Up(String::new()), JobVerdict::Up(String::new())];
-    retract(&release(&json!({"undone_by": 5})), &goals, &mut verdicts);
-    assert_eq!(verdicts.each_ref().map(JobVerdict::as_str), ["failed", "up"]);
 }
 
 #[test]
@@ -194,7 +142,7 @@ fn an_undo_without_a_number_never_takes_an_undo_or_what_is_undone() {
 #[test]
 fn an_undo_that_has_failed_is_tried_again() {
     let undo = release(&json!({"number": 5, "undoes": 4, "state": "failed"}));
-    let text = summary(&ReleaseId { project: "shop".parse().unwrap(), number: 5 }, &undo);
+    let text = summary(&undo, "");
     assert!(text.starts_with("release 5 of shop, the undo of release 4, failed"), "{text}");
     assert!(text.ends_with("to try again: orch release undo 4 -p shop"), "{text}");
     let rows = [undo, release(&json!({"undone_by": 5})), release(&json!({"number": 3}))];
@@ -203,36 +151,4 @@ fn an_undo_that_has_failed_is_tried_again() {
         let row = release(&json!({"undone_by": 5, "undo_state": state, "atomic": false}));
         assert_eq!(relations(&row), [said]);
     }
-}
-
-#[test]
-fn a_replaced_job_keeps_its_failure_and_is_not_on_the_old_release() {
-    let job = |kind: &str| {
-        json!([{
-            "job": "one", "type": kind, "after": 2, "state": "redefined", "healthy_new": 0,
-            "healthy_other": 1, "message": "exit code 1"
-        }])
-    };
-    let goals = [WaitTarget::new("shop/one".parse().unwrap(), 2)];
-    let mut verdicts = [JobVerdict::Failed("replaced".to_owned())];
-    retract(&release(&json!({"undone_by": 5, "jobs": job("batch")})), &goals, &mut verdicts);
-    assert_eq!(verdicts, [JobVerdict::Failed("exit code 1; replaced".to_owned())]);
-    let row = release(&json!({"jobs": job("service")}));
-    let text = summary(&ReleaseId { project: "shop".parse().unwrap(), number: 4 }, &row);
-    assert!(text.contains("changed since: one"), "{text}");
-}
-
-#[test]
-fn a_system_job_without_a_ready_replica_ends_the_wait_for_removals() {
-    let jobs = json!([{
-        "job": "logs", "type": "system", "after": 2, "version": 2, "state": "deploying",
-        "healthy_new": 0, "healthy_other": 0, "message": "no replica is ready"
-    }]);
-    let removals = json!([{"job": "old", "state": "pending", "message": "waits"}]);
-    let row = release(&json!({"state": "deploying", "jobs": jobs, "removals": removals}));
-    let awaited = |version| [WaitTarget::new("shop/logs".parse().unwrap(), version)];
-    assert!(has_unready_system_job(&row, &awaited(2)));
-    assert!(!has_unready_system_job(&row, &awaited(1)) && !has_unready_system_job(&row, &[]));
-    let text = summary(&ReleaseId { project: "shop".parse().unwrap(), number: 4 }, &row);
-    assert!(text.contains("shop/logs: no replica is ready"), "{text}");
 }

@@ -3,16 +3,17 @@
 use clap::Args;
 use reqwest::Method;
 
-use super::follow::{WaitDeadline, follow, note_unfinished};
+use super::summary::note_unfinished;
 use super::{explain_lost_reply, list, title};
 use crate::common::client::ApiCall;
-use crate::common::confirm::{confirm, is_interactive};
+use crate::common::confirm::{confirm, is_interactive, with_consent};
 use crate::common::context::Context;
 use crate::common::failure::{Exit, Failure, Outcome};
 use crate::common::follow::as_failed;
 use crate::common::output::format::printable;
 use crate::common::output::{note, warn};
 use crate::common::target::{JobRef, ProjectFlag};
+use crate::deployments::report;
 use crate::model::deployments::release::ReleaseId;
 use crate::model::name::{JobId, ProjectName};
 use crate::model::time::Millis;
@@ -44,6 +45,9 @@ pub(super) struct UndoArgs {
     /// Don't ask for confirmation
     #[arg(long, short)]
     yes: bool,
+    /// Accept that a job starts without the data of a volume
+    #[arg(long)]
+    accept_empty: bool,
     /// Don't wait until the jobs are up
     #[arg(long, short)]
     detach: bool,
@@ -75,8 +79,10 @@ pub(super) async fn run(args: UndoArgs, context: &Context) -> Outcome {
         }
     };
     let id = ReleaseId { project, number };
-    let request = |dry_run| UndoRequest { except: except.clone(), dry_run };
-    let plan = send(&id, &request(true), context).await?;
+    let request =
+        |dry_run, accept_empty| UndoRequest { except: except.clone(), dry_run, accept_empty };
+    let preview = async |accept| send(&id, &request(true, accept), context).await;
+    let (plan, accept_empty) = with_consent(args.accept_empty, preview, context).await?;
     if args.dry_run || context.output.is_text() {
         context.output.value(&plan, || describe(&plan))?;
     }
@@ -103,7 +109,8 @@ pub(super) async fn run(args: UndoArgs, context: &Context) -> Outcome {
     } else if is_interactive(context) {
         confirm(args.yes, &format!("This undoes {title}."))?;
     }
-    let reply = send(&id, &request(false), context).await.map_err(explain_lost_reply)?;
+    let reply =
+        send(&id, &request(false, accept_empty), context).await.map_err(explain_lost_reply)?;
     reply.warnings.iter().filter(|text| !plan.warnings.contains(text)).for_each(|text| warn(text));
     if !context.output.is_text() {
         context.output.value(&reply, String::new)?;
@@ -111,12 +118,11 @@ pub(super) async fn run(args: UndoArgs, context: &Context) -> Outcome {
     let number = reply.release.ok_or_else(|| {
         Failure::failed("the server has not named the new release").hint("orch release ls")
     })?;
-    let undo = ReleaseId { project: id.project, number };
     if args.detach {
-        note_unfinished(&undo);
+        note_unfinished(id.project.as_str(), number);
         return Ok(Exit::DONE);
     }
-    follow(&undo, WaitDeadline::after(args.timeout), context).await.map_err(as_failed)
+    report::follow(&reply.follow, args.timeout, context).await.map_err(as_failed)
 }
 
 fn exceptions(args: &UndoArgs, project: &ProjectName) -> Result<Vec<String>, Failure> {

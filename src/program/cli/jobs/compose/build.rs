@@ -1,14 +1,14 @@
 //! `orch run --build`: builds the images of services with the local `docker`, and pushes them.
 //!
 //! An image gets its names as soon as it is built, since the next one may be built from it. If one
-//! fails, all names are set back, so that no later start mixes old and new images. For the same
-//! reason, the names in the cluster change only after all layers of all images are there.
+//! fails, all names are set back, so that no later start mixes old and new images. The names in
+//! the cluster change only with the submission of the jobs.
 //!
 //! A failed push does not fail the run if the nodes are known to have the image, as a single host
 //! whose engine has built it does.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{Seek as _, Write as _};
+use std::io::{IsTerminal as _, Seek as _, Write as _};
 use std::process::{ExitStatus, Stdio};
 
 use tokio::process::Command;
@@ -17,17 +17,16 @@ use super::build_check::check_builds;
 use crate::common::client::ApiCall;
 use crate::common::context::Context;
 use crate::common::failure::{Exit, Failure};
-use crate::common::output::format::printable;
+use crate::common::output::format::{bytes, count, printable};
 use crate::common::output::{note, warn};
-use crate::images::describe;
 use crate::images::push::{Push, save};
 use crate::jobfile::compose::{Application, Build, normalize_name};
-use crate::jobs::submit::{PushedDigests, Submission};
+use crate::jobs::submit::Submission;
 use crate::model::images::content::push_command;
 use crate::model::images::image::normalized;
 use crate::model::jobs::dependency::topological_ranks;
 use crate::model::projects::policy::images;
-use crate::view::images::ImageTargets;
+use crate::view::images::{ImagePush, ImageTargets};
 use crate::view::query::ProjectWrite;
 
 /// Why the build of a service has given no image.
@@ -102,33 +101,38 @@ impl<'a> Builds<'a> {
         self.targets.refusal.is_none()
     }
 
-    /// Whether a name that was pushed before is pushed again.
-    pub(super) fn replaces_pushed(&self) -> bool {
-        let mut names = self.ordered.iter().flat_map(|(_, names)| names);
-        names.any(|name| self.targets.names.contains(name))
-    }
-
-    /// Builds and pushes the images. `changed` gets the names that stand for another image since.
+    /// Builds the images and uploads their layers. Returns the names to set.
     pub(super) async fn run(
         &self,
         submission: Submission<'_>,
-        changed: &mut Vec<String>,
         context: &Context,
-    ) -> Result<PushedDigests, Failure> {
+    ) -> Result<Vec<ImagePush>, Failure> {
         if self.ordered.is_empty() {
-            return Ok(PushedDigests::new());
+            return Ok(Vec::new());
         }
+        let began = tokio::time::Instant::now();
         let mut before = BTreeMap::new();
         for tag in self.ordered.iter().flat_map(|(build, _)| &build.tags) {
             before.insert(tag, image_id(tag).await);
         }
-        match run_step(self.build_all()).await {
-            Ok(ids) => run_step(self.push_all(&ids, submission, changed, context)).await,
+        let ids = match run_step(self.build_all()).await {
+            Ok(ids) => ids,
             Err(failure) => {
                 restore(before).await;
-                Err(failure)
+                return Err(failure);
             }
-        }
+        };
+        let (pushes, sent) = run_step(self.upload_all(&ids, submission, context)).await?;
+        let services = Vec::from_iter(self.ordered.iter().map(|(build, _)| build.service.as_str()));
+        let images = count(services.len() as u64, "image", "images");
+        let sent =
+            if pushes.is_empty() { String::new() } else { format!("; sent {}", bytes(sent)) };
+        let seconds = began.elapsed().as_secs();
+        note(&printable(&format!(
+            "built {images} for {} in {seconds}s{sent}",
+            services.join(", ")
+        )));
+        Ok(pushes)
     }
 
     /// Returns the ID for each name to push, since another build may take the name meanwhile.
@@ -136,7 +140,9 @@ impl<'a> Builds<'a> {
         let mut ids = BTreeMap::new();
         for (one, names) in &self.ordered {
             let service = &one.service;
-            note(&printable(&format!("building {} for {service}", one.tags.join(", "))));
+            if std::io::stderr().is_terminal() {
+                note(&printable(&format!("building {} for {service}", one.tags.join(", "))));
+            }
             let failed =
                 |why: BuildError| Failure::failed(format!("services.{service}.build: {why}"));
             let platform = if needs_platform(one, names) { self.platform.as_deref() } else { None };
@@ -150,19 +156,20 @@ impl<'a> Builds<'a> {
         Ok(ids)
     }
 
-    async fn push_all(
+    /// With the bytes that were sent.
+    async fn upload_all(
         &self,
         ids: &BTreeMap<String, String>,
         submission: Submission<'_>,
-        changed: &mut Vec<String>,
         context: &Context,
-    ) -> Result<PushedDigests, Failure> {
+    ) -> Result<(Vec<ImagePush>, u64), Failure> {
         let project = &self.project();
-        let mut pushes = Vec::new();
+        let (mut pushes, mut sent) = (Vec::new(), 0);
         for (name, id) in ids {
             let failure = match self.upload(name, id, project, context).await {
-                Ok(push) => {
+                Ok((push, bytes)) => {
                     pushes.push(push);
+                    sent += bytes;
                     continue;
                 }
                 Err(failure) => failure,
@@ -178,26 +185,17 @@ impl<'a> Builds<'a> {
             }
             warn(&format!("image {name} is not pushed, but its nodes have it: {failure}"));
         }
-        let mut pushed = PushedDigests::new();
-        for push in pushes {
-            let reply = push.commit().await?;
-            note(&describe(&reply));
-            if reply.is_changed {
-                changed.push(reply.name.clone());
-            }
-            pushed.insert(reply.name, reply.digests);
-        }
-        Ok(pushed)
+        Ok((pushes, sent))
     }
 
-    /// Sends the layers of an image, and returns the push that has yet to set its name.
-    async fn upload<'p>(
+    /// Sends the layers of an image, and returns the push that has yet to set its name, and their size.
+    async fn upload(
         &self,
-        name: &'p str,
+        name: &str,
         id: &str,
-        project: &'p ProjectWrite,
-        context: &'p Context,
-    ) -> Result<Push<'p>, Failure> {
+        project: &ProjectWrite,
+        context: &Context,
+    ) -> Result<(ImagePush, u64), Failure> {
         let image = save(id, name).await?;
         let platforms = &self.targets.platforms;
         if !platforms.is_empty() && !image.configs.keys().any(|own| platforms.contains(own)) {
@@ -210,11 +208,9 @@ impl<'a> Builds<'a> {
             let hint = format!("for nodes that join later: {push}, then orch run without --build");
             return Err(Failure::failed(printable(&what)).hint(hint));
         }
-        let mut push = Push { name, image, project, context };
-        push.upload().await?;
-        // Frees the temporary file before the next image is saved.
-        push.image.layers.clear();
-        Ok(push)
+        let push = Push { name, image, project, context };
+        let (_, sent) = push.upload_missing().await?;
+        Ok((push.request(), sent))
     }
 }
 
@@ -314,11 +310,21 @@ async fn build(build: &Build, platform: Option<&str>) -> Result<(), BuildError> 
         let file = temporary(text).map_err(BuildError::Dockerfile)?;
         command.arg("--file=-").stdin(file);
     }
-    match command.arg("--").arg(&build.context).status().await {
-        Ok(status) if status.success() => Ok(()),
-        Ok(status) => Err(BuildError::Failed(status)),
-        Err(error) => Err(BuildError::Start(error)),
+    // A log gets the output only of a build that fails.
+    let log = (!std::io::stderr().is_terminal()).then(tempfile::tempfile);
+    let log = log.transpose().map_err(BuildError::Start)?;
+    if let Some(log) = &log {
+        let copy = || log.try_clone().map_err(BuildError::Start);
+        command.stdout(copy()?).stderr(copy()?);
     }
+    let status = command.arg("--").arg(&build.context).status().await.map_err(BuildError::Start)?;
+    if status.success() {
+        return Ok(());
+    }
+    if let Some(mut log) = log {
+        let _ = log.rewind().and_then(|()| std::io::copy(&mut log, &mut std::io::stderr()));
+    }
+    Err(BuildError::Failed(status))
 }
 
 fn temporary(text: &str) -> std::io::Result<std::fs::File> {

@@ -8,13 +8,14 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use futures::{StreamExt as _, TryStreamExt as _};
 use serde_json::Value;
 
 use super::spec_of;
 use crate::common::client::ApiCall;
 use crate::common::context::Context;
-use crate::common::failure::Failure;
-use crate::common::job_status::exists;
+use crate::common::failure::{Exit, Failure};
+use crate::deployments::manual_change::PARALLEL_READS;
 use crate::jobfile::compose::Application;
 use crate::jobfile::writer::with_secrets;
 use crate::jobs::job_file::JobFile;
@@ -97,15 +98,15 @@ pub(crate) async fn guard_files(
 ) -> Result<(), Failure> {
     let Some(application) = application else { return Ok(()) };
     let mut guards = FileGuards::new();
-    for job in &application.jobs {
-        let paths = candidates(job);
-        if paths.is_empty() {
-            continue;
-        }
+    let with_paths = application.jobs.iter().filter(|job| !candidates(job).is_empty());
+    let reads = with_paths.map(async |job| match spec_of(&job.id(), context).await {
+        Err(failure) if failure.exit == Exit::NOT_FOUND => Ok((job, Value::Null)),
+        stored => Ok::<_, Failure>((job, stored?)),
+    });
+    let mut reads = futures::stream::iter(reads).buffered(PARALLEL_READS);
+    while let Some((job, stored)) = reads.try_next().await? {
         let id = job.id();
-        let stored =
-            if exists(&id, context).await? { spec_of(&id, context).await? } else { Value::Null };
-        for path in paths {
+        for path in candidates(job) {
             let mount = stored_mount(&stored, path);
             let was_file = mount.is_some_and(|mount| mount["bind"]["file"] == true);
             let created_nothing =

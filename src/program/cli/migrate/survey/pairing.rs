@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::cluster::ImportedJob;
 use super::scheduler::{ImportOptions, Scheduler};
-use crate::jobfile::passwords::Passwords;
+use crate::jobfile::values::hide;
 use crate::jobfile::writer::redacted;
 use crate::migrate::is_suspended;
 use crate::migrate::stored::{differing_keys, is_node_rule};
@@ -151,7 +151,7 @@ fn compare(job: &ImportedJob, spec: &JobSpec, now: jiff::Timestamp) -> (Similari
         Similarity::Same
     } else if was_same(&source) {
         Similarity::ChangedInOrch
-    } else if was_same(&Passwords::of([spec]).hide(source)) {
+    } else if was_same(&hide(source)) {
         Similarity::SameButPasswords
     } else {
         Similarity::Different

@@ -22,7 +22,7 @@ use crate::model::name::{AllocId, JobId, NodeName, ProjectName};
 use crate::model::nodes::agent::DOMAIN;
 use crate::model::runs::run::{RunId, RunStatus};
 use crate::model::time::Timestamp;
-use crate::query::access::passwords::{ReportRedactor, may_see};
+use crate::query::access::values::{ReportRedactor, Visibility, permissions_for, visibility};
 use crate::query::allocations::{allocation, endpoint};
 use crate::query::deployments::deployment;
 use crate::query::jobs::job;
@@ -51,13 +51,24 @@ pub(super) struct ViewKey {
     pub(super) sees_nodes: bool,
     sees_servers: bool,
     pub(super) sees_znodes: bool,
-    /// Whether the view is of a run, and has the passwords in its inputs.
-    pub(super) sees_passwords: bool,
-    /// The projects, and further jobs, whose reported texts it shows as they are stored.
-    writable_projects: ProjectScope,
-    writable_jobs: BTreeSet<JobId>,
+    /// The jobs whose values it shows, and those whose output it quotes.
+    sees_values: JobScope,
+    sees_output: JobScope,
     /// The projects whose alerts it shows.
     pub(super) alert_scope: ProjectScope,
+}
+
+/// The jobs of some projects, and further jobs.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct JobScope {
+    projects: Vec<ProjectScope>,
+    jobs: BTreeSet<JobId>,
+}
+
+impl JobScope {
+    fn includes(&self, id: &JobId) -> bool {
+        self.projects.iter().any(|scope| scope.includes(&id.project)) || self.jobs.contains(id)
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -129,22 +140,22 @@ impl ViewKey {
             ProjectScope::Only(own.into_iter().collect())
         };
         let alert_scope = scope_of(read(Kind::Alert), &projects);
-        let writable_projects =
-            scope_of(Permission::new(Verb::Write, Kind::Job), &ProjectScope::All);
-        // A role can be limited to names.
-        let others = state.jobs().filter(|(id, _)| !writable_projects.includes(&id.project));
-        let writable_jobs =
-            others.filter(|(id, _)| may_see(caller, id)).map(|(id, _)| id.clone()).collect();
-        let sees_passwords = matches!(&what, ViewKind::Run(id) if may_see(caller, &id.job));
+        let jobs_with = |wanted: Visibility| {
+            let scopes = permissions_for(wanted).map(|one| scope_of(one, &ProjectScope::All));
+            let mut scope = JobScope { projects: scopes.collect(), jobs: BTreeSet::new() };
+            // A role can be limited to names.
+            let others = state.jobs().map(|(id, _)| id).filter(|id| !scope.includes(id));
+            scope.jobs = others.filter(|id| visibility(caller, id) >= wanted).cloned().collect();
+            scope
+        };
         Ok(Self {
             kind: what,
             projects,
             sees_nodes: sees(Kind::Node),
             sees_servers: sees(Kind::Server),
             sees_znodes: sees(Kind::Znode),
-            sees_passwords,
-            writable_projects,
-            writable_jobs,
+            sees_values: jobs_with(Visibility::Values),
+            sees_output: jobs_with(Visibility::Output),
             alert_scope,
         })
     }
@@ -158,11 +169,15 @@ impl ViewKey {
         })
     }
 
-    /// Hides the passwords in reported texts, except those that the viewers may see.
+    /// Withholds what the viewers may not see of reported texts.
     pub(super) fn redactor(&self) -> ReportRedactor {
-        let projects = self.writable_projects.clone();
-        let jobs = self.writable_jobs.clone();
-        ReportRedactor::except(move |id| projects.includes(&id.project) || jobs.contains(id))
+        let values = self.sees_values.clone();
+        let output = self.sees_output.clone();
+        ReportRedactor::new(move |id| match id {
+            _ if values.includes(id) => Visibility::Values,
+            _ if output.includes(id) => Visibility::Output,
+            _ => Visibility::Causes,
+        })
     }
 
     pub(super) fn shows(&self, id: &JobId) -> bool {
@@ -501,9 +516,8 @@ mod tests {
             sees_nodes: true,
             sees_servers: false,
             sees_znodes: false,
-            sees_passwords: false,
-            writable_projects: ProjectScope::All,
-            writable_jobs: BTreeSet::new(),
+            sees_values: JobScope::default(),
+            sees_output: JobScope::default(),
             alert_scope: ProjectScope::All,
         };
         for (max, dots, truncated) in [(3, [2, 1], true), (4, [3, 1], false)] {

@@ -172,7 +172,7 @@ fn incidents(state: &State, now: Timestamp, key: &ViewKey) -> BTreeMap<String, I
     let rows = recent.into_iter().take(EXPLAINED_MAX).map(|(id, job, one)| {
         let row = IncidentRow {
             output_tail: String::new(),
-            ..incident::row(state, now, id, job, one, redactor)
+            ..incident::row(now, id, job, one, redactor)
         };
         (format!("{id}.{}", one.first_at.0), row)
     });

@@ -8,6 +8,7 @@ use crate::limits::API_PAGE_ROWS_MAX;
 use crate::model::runs::run::{RunId, StepStatus};
 use crate::model::runs::workflow::{GateCondition, StepAction};
 use crate::model::time::Timestamp;
+use crate::query::access::values::ReportRedactor;
 use crate::query::runs::run;
 use crate::state::State;
 use crate::state::runs::Run;
@@ -60,7 +61,7 @@ pub(super) fn gates<'a>(
 ) -> impl Iterator<Item = GateLine> + 'a {
     let waiting = state.runs().active().filter(|run| shows(key, run) && awaits_approval(run));
     waiting.flat_map(move |known| {
-        let tree = run::status(state, now, known, false).tree.into_iter();
+        let tree = run::status(state, now, known, &ReportRedactor::default()).tree.into_iter();
         let open = tree
             .filter(|step| step.kind == StepKind::Approve && step.state == StepRowState::Waiting);
         open.map(|step| GateLine {
@@ -81,7 +82,7 @@ fn awaits_approval(run: &Run) -> bool {
 
 /// A run with its steps.
 pub(super) fn one_run(state: &State, now: Timestamp, key: &ViewKey, id: &RunId) -> Option<RunView> {
-    let mut status = run::status(state, now, state.runs().get(id)?, key.sees_passwords);
+    let mut status = run::status(state, now, state.runs().get(id)?, &key.redactor());
     let mut steps = BTreeMap::new();
     let mut cells = BTreeMap::new();
     for (mut step, position) in take(&mut status.tree).into_iter().zip(0..) {

@@ -18,11 +18,13 @@ use crate::model::access::{Kind, Permission, Verb};
 use crate::model::deployments::release::{Release, ReleaseId};
 use crate::model::name::{JobId, JobName};
 use crate::model::time::Timestamp;
+use crate::query::admission::check_return;
 use crate::query::sources::source;
 use crate::query::volumes::submission::of_redeployment;
 use crate::state::deployments::releases::{ReleaseChange, UndoPlan};
 use crate::state::{Rejected, Reply, State as ClusterState};
 use crate::view::deployments::release::{UndoReply, UndoRequest, UndoReturn};
+use crate::view::jobs::follow::{Follow, FollowedRelease};
 use crate::view::query::{ProjectWrite, WriteHeaders};
 
 pub(crate) const ROUTES: &[Route] = &[route!(undo_release, Control, Job, Body)];
@@ -60,11 +62,15 @@ pub(super) async fn undo_release(
         let state = state.clone();
         let undone = undone.clone();
         let except = except.clone();
+        let accepts_empty = ask.accept_empty;
         let now = context.consensus.state_time();
         let timeout = ("the plan", "try again when the server is less busy");
         work_queues::read(&context.work.dry_runs, timeout, move |_| {
             check_permissions(&caller, &state, &undone, &except)?;
             let plan = state.preview_undo(&undone.id, &except).map_err(Rejected::from);
+            if let Ok(plan) = &plan {
+                check_return(&state, &plan.specs(), accepts_empty)?;
+            }
             Ok(plan.map(|plan| describe(&caller, &state, now, &undone.id, &plan)))
         })
         .await?
@@ -86,6 +92,8 @@ pub(super) async fn undo_release(
     // The undo is applied, so that the request must not look refused.
     let state = context.newest().await.map_or(state, |view| view.state);
     reply.release = applied.releases.first().map(|release| release.number);
+    let followed = |number| FollowedRelease { project: reply.project.clone(), number };
+    reply.follow.releases = Vec::from_iter(reply.release.map(followed));
     let mut versions =
         Vec::from_iter(applied.jobs.iter().map(|one| (one.job.clone(), Some(one.version))));
     if let Some(record) = applied.releases.first().and_then(|id| state.releases().get(id)) {
@@ -165,6 +173,7 @@ fn empty_reply(id: &ReleaseId) -> UndoReply {
         unchanged: Vec::new(),
         warnings: Vec::new(),
         note: NOTE.to_owned(),
+        follow: Follow::default(),
     }
 }
 

@@ -113,7 +113,7 @@ impl JobProposal<'_> {
             }
         }
         let warning = self.submission.without_release()?;
-        let leaving = self.rehearse().await?;
+        let leaving = self.rehearse(false).await?;
         let mut proposed = self.one_by_one(&leaving).await?;
         proposed.warnings.push(warning);
         Ok(proposed)
@@ -167,22 +167,36 @@ impl JobProposal<'_> {
         proposed
     }
 
-    /// Submits the jobs to a copy of the state, so that none is written if one would be refused.
-    /// Returns the jobs to stop.
-    async fn rehearse(&self) -> Result<Vec<JobId>, Problem> {
+    /// Submits the jobs to a copy of the state, so that nothing is written if one would be refused.
+    /// `with_first`: the submission's secrets and images are not written yet. Returns the jobs to stop.
+    pub(super) async fn rehearse(&self, with_first: bool) -> Result<Vec<JobId>, Problem> {
         for job in self.admitted {
             scan(self.context, job).await?;
         }
-        let state = self.context.newest().await?.state;
+        let mut state = self.context.newest().await?.state;
+        if with_first {
+            state = self.submission.first.applied_to(&state)?;
+        }
         let leaving = self.submission.leaving(&state)?;
         let submits = self.order().into_iter().map(|i| self.submit_command(i));
         let commands = Vec::from_iter(submits.chain(leaving.iter().map(stop_command)));
+        let submission = self.submission.clone();
+        let specs = self.specs();
+        let by = self.caller.name().to_owned();
         let applied = self.context.work.parse(self.submission.bytes, move || {
             let mut copy = (*state).clone();
-            commands.into_iter().try_for_each(|command| {
+            let mut apply = |command: Command| {
                 let stamp = Stamp { index: copy.stamp().index + 1, ..copy.stamp() };
-                copy.apply_to_completion(stamp, &command.into()).reply.map(drop)
-            })
+                copy.apply_to_completion(stamp, &command.into()).reply
+            };
+            if with_first && submission.is_release() {
+                let reply = submission.release_command(specs, &by).map(&mut apply).transpose()?;
+                if matches!(reply, Some(Reply::Release(_))) {
+                    return Ok(());
+                }
+                submission.without_release()?;
+            }
+            Ok::<_, Problem>(commands.into_iter().try_for_each(|command| apply(command).map(drop))?)
         });
         applied.await??;
         Ok(leaving)

@@ -59,6 +59,7 @@ pub(super) async fn job_access_log(
         grep,
         ignore_case,
         r#where: fields,
+        hide_values: false,
         before: None,
         after: None,
     };

@@ -23,6 +23,7 @@ use crate::control::{Caller, Context, Problem, StreamSlot, project};
 use crate::http::extract::{Params, PathParam};
 use crate::http::reply::ProblemResponse;
 use crate::http::routes::{Route, route};
+use crate::jobfile::values::KnownValues;
 use crate::limits::{
     API_LOG_SOURCES_MAX, ENDED_ALLOCATION_KEPT_MS, LOG_CONTEXT_LINES_MAX, LOG_TAIL_LINES_MAX,
 };
@@ -42,7 +43,7 @@ use crate::query::monitoring::logs::scope::{LogScope, is_readable, readable_sinc
 use crate::query::monitoring::logs::selector::LogSelector;
 use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{LogCursor, LogField, LogsRequest, SessionRequest};
-use crate::server::{SessionChannels, SessionError};
+use crate::server::{SessionChannels, SessionError, values_of, values_of_alloc};
 use crate::state::State as ClusterState;
 
 pub(crate) const ROUTES: &[Route] = &[
@@ -103,6 +104,7 @@ impl LogOptions {
             r#where: fields,
             before,
             after,
+            ..
         } = raw;
         if tail.is_some_and(|tail| tail > LOG_TAIL_LINES_MAX) {
             return Err(Problem::bad_request(format!(
@@ -259,6 +261,7 @@ pub(super) async fn allocation_logs(
     PathParam(id): PathParam<AllocId>,
     Params(query): Params<AllocationLogs>,
 ) -> Result<Response, ProblemResponse> {
+    let hide_values = query.hide_values;
     let options = LogOptions::parse(&context, query).await?;
     let slot = context.stream_slot(&caller)?;
     let view = context.newest().await?;
@@ -281,7 +284,9 @@ pub(super) async fn allocation_logs(
     let request = options.request(alloc, Vec::new());
     let opened = context.agents.open_session(request).await;
     let source = options.source(&view.state, alloc, opened)?;
-    Ok(stream(LogFeed::new(context, options, LogMerger::new(vec![source]), None), slot))
+    let hidden = hide_values.then(|| values_of_alloc(Some(&context.vault), &view.state, alloc));
+    let feed = LogFeed::new(context, options, LogMerger::new(vec![source]), None);
+    Ok(stream(LogFeed { hidden, ..feed }, slot))
 }
 
 /// The logs of a job's replicas, merged by timestamp.
@@ -307,6 +312,7 @@ pub(super) async fn job_logs(
         r#where: fields,
         before,
         after,
+        hide_values,
         ..
     } = query;
     let selector =
@@ -324,6 +330,7 @@ pub(super) async fn job_logs(
         r#where: fields,
         before,
         after,
+        hide_values,
     };
     let options = LogOptions::parse(&context, raw).await?;
     let since = Some(Timestamp(options.since)).filter(|since| since.0 > 0 && !follow);
@@ -401,7 +408,10 @@ pub(super) async fn job_logs(
     }
     let followed = follow
         .then(|| FollowedJobs::new(&view.state, FollowTarget::Job(id.clone(), selector.clone())));
-    let mut feed = LogFeed::new(context, options, LogMerger::new(sources), followed);
+    let spec = selector.version.map_or(job.spec(), |version| job.spec_of(version));
+    let hidden = hide_values.then(|| values_of(Some(&context.vault), &view.state, spec));
+    let mut feed =
+        LogFeed { hidden, ..LogFeed::new(context, options, LogMerger::new(sources), followed) };
     if let Some(since) = ended_since {
         // A client that resumes has not seen the last lines of replicas replaced in between. Agents
         // keep them for a while.
@@ -498,6 +508,8 @@ pub(super) struct LogFeed {
     pub(super) waiting: VecDeque<(Arc<Allocation>, Timestamp)>,
     /// When the client connected.
     connected_at: u64,
+    /// What is replaced in the lines.
+    hidden: Option<KnownValues>,
 }
 
 fn stream(mut feed: LogFeed, slot: StreamSlot) -> Response {
@@ -556,7 +568,16 @@ impl LogFeed {
         let began = context.clock.now().0;
         let opening = FuturesUnordered::new();
         let waiting = VecDeque::new();
-        Self { context, options, merge, followed, opening, waiting, connected_at: began }
+        Self {
+            context,
+            options,
+            merge,
+            followed,
+            opening,
+            waiting,
+            connected_at: began,
+            hidden: None,
+        }
     }
 
     pub(super) async fn run(&mut self, chunks: &mpsc::Sender<Bytes>) {
@@ -582,9 +603,11 @@ impl LogFeed {
                 // All lines were sent, and no more will come.
                 else => return,
             };
-            if let Some(lines) = lines
-                && chunks.send(encode::<LogLine>(&lines)).await.is_err()
-            {
+            let Some(mut lines) = lines else { continue };
+            if let Some(values) = &self.hidden {
+                lines.iter_mut().for_each(|one| values.replace_whole(&mut one.line));
+            }
+            if chunks.send(encode::<LogLine>(&lines)).await.is_err() {
                 return;
             }
         }

@@ -126,6 +126,7 @@ pub(super) async fn search_logs(
         r#where: fields,
         before,
         after,
+        hide_values: false,
     };
     let mut options = LogOptions::parse(&context, raw).await?;
     (options.since_nanos, options.until_nanos) = nanos;

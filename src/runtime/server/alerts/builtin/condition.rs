@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use crate::ReportRedactor;
 use crate::model::alerts::alert::LabelSet;
 use crate::model::name::{JobId, ProjectName};
 use crate::model::time::Timestamp;
@@ -104,11 +103,9 @@ impl RuleInput {
     ) -> Vec<Condition> {
         let mut conditions = Vec::new();
         for (id, job) in self.state.jobs().filter(|(_, job)| !job.stopped) {
-            if let Some(mut condition) = check(id, job)
+            if let Some(condition) = check(id, job)
                 && self.is_watched(id, job)
             {
-                let summary = condition.annotations.get_mut("summary");
-                ReportRedactor::default().hide_of_job(&self.state, id, summary);
                 conditions.push(condition);
             }
         }

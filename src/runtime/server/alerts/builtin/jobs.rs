@@ -11,6 +11,7 @@ use crate::model::jobs::allocation::{AllocStatus, Allocation, TaskState};
 use crate::model::jobs::incident::TaskFailure;
 use crate::model::jobs::job::{JobKind, UpdateStrategy};
 use crate::model::name::{JobId, NodeName};
+use crate::model::reason::Reason;
 use crate::model::runs::run::{RunId, RunStatus};
 use crate::model::time::Millis;
 use crate::model::values::expression::Value;
@@ -153,10 +154,24 @@ fn is_first_start(input: &RuleInput, job: &Job, alloc: &Allocation) -> bool {
         && input.now.since(alloc.created_at) < job.spec().update.deadline
 }
 
+/// Whether a replica stops as it was asked to, for an update or a move, and has time left for that.
+fn is_stopping_orderly(input: &RuleInput, job: &Job, alloc: &Allocation) -> bool {
+    let spec = job.spec_of(alloc.version);
+    let grace = spec.tasks.iter().map(|task| task.stop_grace).max().unwrap_or_default();
+    let order = alloc.notes.iter().rfind(|note| matches!(note.text, Reason::Stopping { .. }));
+    !alloc.is_active()
+        && alloc.was_ready()
+        && alloc.disconnected_at.is_none()
+        && alloc.failures == 0
+        && order.is_some_and(|it| input.now < it.at + spec.shutdown_delay + grace + STABLE_AFTER)
+}
+
 fn is_starting(input: &RuleInput, id: &JobId, job: &Job) -> bool {
     let state = &*input.state;
     (job.stable.is_none() && state.latest_deployment(job).is_some_and(|first| first.active()))
-        || state.live_of(id).any(|alloc| is_first_start(input, job, alloc))
+        || state.live_of(id).any(|alloc| {
+            is_first_start(input, job, alloc) || is_stopping_orderly(input, job, alloc)
+        })
         || waits_for(state, job).is_some()
 }
 
@@ -337,7 +352,7 @@ pub(super) fn failed_runs(input: &RuleInput) -> Vec<Condition> {
         let is_paused = input.state.first_trigger_pause(id).is_some();
         (last.status == RunStatus::Failed && !is_paused).then(|| {
             let mut why = last.reason.sentence();
-            crate::ReportRedactor::default().hide_of_run(&input.state, last, &[], [&mut why]);
+            crate::known_inputs(last).replace_in(&mut why);
             Condition::of_job(id).describe(
                 &format!("scheduled run {} has failed: {why}", last.id),
                 "Fix the cause, then retry the run or start a new one",

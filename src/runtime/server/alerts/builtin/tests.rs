@@ -43,12 +43,15 @@ struct Scenario {
     state: State,
     now: Timestamp,
     firing: BTreeMap<&'static str, Vec<Condition>>,
+    /// Whether tasks keep running after their stop signal.
+    stops_slowly: bool,
 }
 
 impl Scenario {
     fn new(nodes: &[&str]) -> Self {
         let now = Timestamp(20_000 * DAY * 1000);
-        let mut this = Self { state: State::newest(), now, firing: BTreeMap::new() };
+        let mut this =
+            Self { state: State::newest(), now, firing: BTreeMap::new(), stops_slowly: false };
         nodes.iter().for_each(|name| this.register(name));
         this
     }
@@ -100,7 +103,8 @@ impl Scenario {
             for command in plan(&self.state, &inputs, &scope).commands {
                 self.apply(command);
             }
-            for alloc in self.live().iter().filter(|alloc| !alloc.is_active()) {
+            let stopped = if self.stops_slowly { Vec::new() } else { self.live() };
+            for alloc in stopped.iter().filter(|alloc| !alloc.is_active()) {
                 self.report(alloc, AllocStatus::Stopped, |_| {});
             }
         }

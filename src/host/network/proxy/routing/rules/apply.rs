@@ -18,6 +18,7 @@ use crate::proxy::error::ForwardError;
 use crate::proxy::forwarding::forward::Forwarding;
 use crate::proxy::messages::bodies::ResponseBody;
 use crate::proxy::messages::headers::remove_with_aliases;
+use crate::proxy::replicas::backend::Backend;
 use crate::proxy::routing::request::redirect;
 
 /// The parts of a route's rules that are prepared once.
@@ -35,6 +36,17 @@ enum Authenticator {
 }
 
 impl HttpRules {
+    /// Tries the address of `auth.forward`, unless it is known to be allowed.
+    pub(crate) async fn check_auth(&self, shared: &crate::proxy::Shared, backend: &Backend) {
+        if let Some(Authenticator::Forward(forward)) = &self.auth {
+            forward.check_address(shared, backend).await;
+        }
+    }
+
+    pub(crate) fn refuses_auth(&self) -> bool {
+        matches!(&self.auth, Some(Authenticator::Forward(it)) if *it.is_refused.lock() == Some(true))
+    }
+
     /// The reader of job files has checked the headers.
     pub(crate) fn new(rules: &RouteRules, job: &str) -> Self {
         let parse = |all: &BTreeMap<String, String>| {
@@ -52,6 +64,7 @@ impl HttpRules {
                     url: url.clone(),
                     job: rules.auth_job(),
                     headers,
+                    is_refused: Default::default(),
                 })
             }
         });

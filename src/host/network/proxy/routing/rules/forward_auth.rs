@@ -17,10 +17,12 @@ use crate::env::egress::{
 };
 use crate::model::name::JobId;
 use crate::model::nodes::agent::DOMAIN;
+use crate::proxy::Shared;
 use crate::proxy::error::ForwardError;
 use crate::proxy::forwarding::forward::Forwarding;
 use crate::proxy::messages::bodies::ResponseBody;
 use crate::proxy::messages::headers::{remove_hop_by_hop, remove_with_aliases};
+use crate::proxy::replicas::backend::Backend;
 use crate::proxy::replicas::private_conns::authenticates_connection;
 use crate::services::Services;
 
@@ -86,6 +88,8 @@ pub(super) struct ForwardAuth {
     pub(super) job: Option<JobId>,
     /// Copied from its response to the request.
     pub(super) headers: Vec<HeaderName>,
+    /// Whether the proxy refuses the URL's address; none before the first attempt.
+    pub(super) is_refused: Mutex<Option<bool>>,
 }
 
 fn unavailable(why: impl std::fmt::Display) -> ForwardError {
@@ -101,7 +105,7 @@ impl ForwardAuth {
     ) -> Result<ControlFlow<Response<ResponseBody>, Vec<HeaderValue>>, ForwardError> {
         let _permit =
             of.backend.try_acquire().ok_or(ForwardError::Busy(of.backend.exposed.max_requests))?;
-        let (url, owner) = self.target(of)?;
+        let (url, owner) = self.target(&of.client.shared, of.backend)?;
         let mut question = EgressRequest::get(url).timeout(AUTH_TIMEOUT);
         question.headers = request.headers.clone();
         remove_hop_by_hop(&mut question.headers);
@@ -165,9 +169,27 @@ impl ForwardAuth {
         Ok(ControlFlow::Continue(answer.headers().get_all(SET_COOKIE).iter().cloned().collect()))
     }
 
+    /// Finds out whether the proxy refuses the address. The service's answer does not matter.
+    pub(super) async fn check_address(&self, shared: &Shared, backend: &Backend) {
+        if *self.is_refused.lock() == Some(false) {
+            return;
+        }
+        let Ok((url, owner @ Some(_))) = self.target(shared, backend) else { return };
+        *self.is_refused.lock() = Some(false);
+        let client = shared.rules.auth_clients.get(&shared.services, owner, false);
+        let sent = client.send(EgressRequest::get(url).timeout(AUTH_TIMEOUT)).await;
+        let is_refused =
+            matches!(sent, Err(EgressError::Forbidden | EgressError::UnresolvedNode(_)));
+        *self.is_refused.lock() = Some(is_refused);
+    }
+
     /// The URL to call, with its owner unless the proxy has chosen the address. The name of a job
     /// stands for one of its replicas: a proxy's host need not have an agent's DNS.
-    fn target(&self, of: &Forwarding<'_>) -> Result<(Url, Option<UrlOwner>), ForwardError> {
+    fn target(
+        &self,
+        shared: &Shared,
+        backend: &Backend,
+    ) -> Result<(Url, Option<UrlOwner>), ForwardError> {
         let mut url = Url::parse(&self.url).map_err(unavailable)?;
         let labels: Vec<_> = url.host_str().unwrap_or_default().split('.').collect();
         // Admission has not read this spelling as a job.
@@ -178,16 +200,16 @@ impl ForwardAuth {
             (url.scheme(), &labels[..], &self.job)
         else {
             let owner = UrlOwner {
-                project: of.backend.project.clone(),
-                job: of.backend.job.clone(),
+                project: backend.project.clone(),
+                job: backend.job.clone(),
                 called: self.job.clone(),
                 port: url.port_or_known_default(),
-                calls_loopback: of.backend.exposed.rules.calls_loopback(),
+                calls_loopback: backend.exposed.rules.calls_loopback(),
             };
             return Ok((url, Some(owner)));
         };
-        let known = of.client.shared.services.read();
-        let random = of.client.shared.rules.clock.random();
+        let known = shared.services.read();
+        let random = shared.rules.clock.random();
         let address = known.service(project.as_str(), job.as_str()).and_then(|service| {
             let replica =
                 service.replicas.get((random as usize).checked_rem(service.replicas.len())?)?;

@@ -1,8 +1,6 @@
 //! The rules on jobs.
 
 use super::*;
-use crate::ReportRedactor;
-use crate::limits::JOB_VERSIONS_KEPT;
 use crate::model::alerts::alert::Alert;
 use crate::model::alerts::anomaly::Anomaly;
 use crate::model::deployments::release::RemovalCause;
@@ -12,6 +10,7 @@ use crate::model::reason::Reason;
 use crate::model::sources::source::SourceSpec;
 use crate::state::alerts::anomalies::AnomalyChange;
 use crate::state::sources::{ItemContent, ItemWrite, SourceAction};
+use crate::{ReportRedactor, Visibility};
 
 fn service(nodes: &[&str], keys: &str) -> Scenario {
     let mut s = Scenario::new(nodes);
@@ -74,8 +73,8 @@ fn a_crash_loop_is_one_alert_across_restarts_and_reschedules() {
 }
 
 #[test]
-fn the_summary_of_a_crash_loop_has_no_password() {
-    let mut s = service(&["n1"], "replicas: 1\nenvironment: { PW: hush-1 }");
+fn the_summary_of_a_crash_loop_quotes_output_only_for_those_who_may_read_it() {
+    let mut s = service(&["n1"], "replicas: 1");
     let reason = "health check failed: tried hush-1".to_owned();
     let exit = ExitRecord { at: s.now, failed: true, reason };
     for _ in 0..3 {
@@ -86,25 +85,29 @@ fn the_summary_of_a_crash_loop_has_no_password() {
         });
     }
     let Condition { project, labels, annotations } = s.fires("CrashLoop");
-    let hidden = annotations["summary"].clone();
-    assert!(hidden.ends_with("loop: health check failed: tried (hidden)"), "{hidden}");
-
-    // As a leader of release 0.4.0 has stored it.
-    let stored = hidden.replace("(hidden)", "hush-1");
     let mut alert = Alert { labels, annotations, active_since: s.now, ..Alert::default() };
     alert.id.project = project;
     alert.labels.insert("alertname".to_owned(), "CrashLoop".to_owned());
-    alert.annotations.insert("summary".to_owned(), stored.clone());
-    let shown = |state: &State, is_writer: bool| {
-        let shown = ReportRedactor::except(move |_| is_writer).shown_alert(state, &alert);
-        shown.annotations["summary"].clone()
-    };
-    assert_eq!(shown(&s.state, false), hidden);
-    for number in 0..JOB_VERSIONS_KEPT {
-        s.submit(&format!("next{number}"), "replicas: 1");
+    for (visibility, end) in
+        [(Visibility::Causes, "(hidden)"), (Visibility::Output, "tried hush-1")]
+    {
+        let shown = ReportRedactor::new(move |_| visibility).shown_alert(&alert);
+        let summary = &shown.annotations["summary"];
+        assert!(summary.ends_with(&format!("loop: health check failed: {end}")), "{summary}");
     }
-    assert_eq!(shown(&s.state, false), hidden.replace("tried ", ""));
-    assert_eq!(shown(&s.state, true), stored);
+}
+
+#[test]
+fn an_orderly_stop_pages_nobody_until_its_grace_period_is_over() {
+    let keys = "replicas: 1\nstop_grace_period: 2m\nupdate: { order: stop-first }";
+    let mut s = service(&["n1"], keys);
+    s.stops_slowly = true;
+    s.submit("v2", keys);
+    s.wait(100);
+    assert!(s.live().iter().all(|alloc| !alloc.is_active()));
+    s.quiet("JobDown");
+    s.wait(100);
+    s.fires("JobDown");
 }
 
 #[test]

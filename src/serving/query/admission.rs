@@ -1,0 +1,161 @@
+//! The checks of an application as a whole, which compare it with what runs. Every way in makes
+//! them, after `control/admission` has checked each job.
+//!
+//! May use `access` and `volumes`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::control::{Caller, Problem};
+use crate::jobfile::MissingValues;
+use crate::jobfile::writer::with_secrets;
+use crate::model::access::{Kind, Permission, Verb};
+use crate::model::jobs::job::{JobKind, JobSpec};
+use crate::model::name::JobId;
+use crate::query::access::values;
+use crate::query::volumes::unused_data;
+use crate::state::State;
+use crate::state::deployments::conflicts::{NetworkConflict, ReturnConflict};
+use crate::view::deployments::release::{EMPTY_VOLUME, NETWORK_IN_USE};
+
+fn refusal(reason_code: &'static str, detail: String) -> Problem {
+    let problem = Problem::conflict(format!("{detail}; nothing was changed"));
+    Problem { reason_code: Some(reason_code), ..problem }
+}
+
+fn refuse_empty(losses: &str) -> Problem {
+    let remedy = "to start without the data, add --accept-empty (accept_empty in the API)";
+    refusal(EMPTY_VOLUME, format!("{losses}; {remedy}"))
+}
+
+/// For each job that would start without the data that it has, a sentence with the way to keep that.
+pub fn lost_data(caller: &Caller, state: &State, jobs: &[JobSpec]) -> Vec<String> {
+    let of_job = |job: &JobSpec| {
+        [unused_data::of_change(state, job), of_rename(caller, state, job, jobs)].concat()
+    };
+    jobs.iter().flat_map(of_job).collect()
+}
+
+/// For a job that may be a renamed one, as far as the caller may see the former one.
+fn of_rename(caller: &Caller, state: &State, spec: &JobSpec, file: &[JobSpec]) -> Vec<String> {
+    // Equal variables are evidence for a rename, so the answer could confirm a guessed value.
+    let has_variables = spec.all_tasks().any(|task| !task.environment.is_empty());
+    let is_compared = has_variables && values::may_see(caller, &spec.id());
+    let verb = if is_compared { Verb::Write } else { Verb::Read };
+    let mut spec = spec.clone();
+    if !is_compared {
+        spec.each_part(|part| part.tasks.iter_mut().for_each(|task| task.environment.clear()));
+    }
+    unused_data::of_new_job(state, &spec, file, &|project| {
+        caller.may(Permission::new(verb, Kind::Job), Some(project))
+    })
+}
+
+/// The values that a job would lose because their source is `missing`.
+pub fn lost_values(
+    state: &State,
+    job: &JobSpec,
+    missing: &BTreeMap<JobId, MissingValues>,
+) -> Option<String> {
+    let id = job.id();
+    let stored = state.job(&id).filter(|stored| !stored.purged)?;
+    let loss = missing.get(&id)?.loss(&with_secrets(stored.spec()), &with_secrets(job))?;
+    Some(format!("job {id} {loss}"))
+}
+
+/// Refuses jobs that would start without their data or values, unless the caller accepts that. Returns what it
+/// has accepted.
+pub fn check_data(
+    caller: &Caller,
+    state: &State,
+    jobs: &[JobSpec],
+    missing: &BTreeMap<JobId, MissingValues>,
+    accepts_empty: bool,
+) -> Result<Vec<String>, Problem> {
+    let mut losses = lost_data(caller, state, jobs);
+    losses.extend(jobs.iter().filter_map(|job| lost_values(state, job, missing)));
+    if accepts_empty || losses.is_empty() {
+        return Ok(losses);
+    }
+    Err(refuse_empty(&losses.join("; ")))
+}
+
+/// The changed networks whose services can stop, since the submission starts them again.
+/// `is_conditional`: it is atomic, or only for a version, so that it might leave them stopped.
+///
+/// # Errors
+/// A network can't be changed in that way.
+pub fn changed_networks(
+    state: &State,
+    jobs: &[JobSpec],
+    is_conditional: bool,
+) -> Result<Vec<NetworkConflict>, Problem> {
+    let refuse = |detail: String| Err(Problem::conflict(format!("{detail}; nothing was changed")));
+    // Their data may be on several nodes by now, so that no node could run them all.
+    let is_spread = |job: &JobSpec| job.is_compose() && job.cluster_task().is_some();
+    if !jobs.iter().any(is_spread)
+        && let Some(job) = jobs.iter().filter(|job| job.is_compose()).find(|job| {
+            state.job(&job.id()).is_some_and(|stored| stored.active() && is_spread(stored.spec()))
+        })
+    {
+        return refuse(format!(
+            "{} runs with --spread; add that flag or x-orch: {{ spread: true }}, or stop the \
+             services first",
+            job.id()
+        ));
+    }
+    let conflicts = state.network_conflicts(&Vec::from_iter(jobs), &|_| false);
+    let submitted = BTreeSet::from_iter(jobs.iter().map(JobSpec::id));
+    for conflict in &conflicts {
+        let is_batch = |id: &&JobId| {
+            state.job(id).is_some_and(|job| matches!(job.spec().kind, JobKind::Batch { .. }))
+        };
+        if let Some(id) = conflict.members.intersection(&submitted).find(is_batch) {
+            return refuse(format!(
+                "{conflict}, but the migration {id} has yet to end in it; run this again \
+                 afterwards, or end it early with: orch stop --wait {id}"
+            ));
+        }
+        let others = Vec::from_iter(conflict.members.difference(&submitted).map(JobId::to_string));
+        if !others.is_empty() {
+            return refuse(format!(
+                "{conflict}, but is in use by jobs outside this run: {}; include them, or stop \
+                 them: orch stop --wait {}",
+                others.join(", "),
+                others.join(" ")
+            ));
+        }
+        if is_conditional {
+            return refuse(format!(
+                "{conflict}, so that its services have to stop first, and an atomic release or \
+                 --if-version might leave them stopped; submit it without these, or run: {}",
+                conflict.stop_command()
+            ));
+        }
+    }
+    Ok(conflicts)
+}
+
+/// Refuses new settings of a network that is in use.
+pub fn check_networks(
+    state: &State,
+    jobs: &[JobSpec],
+    is_conditional: bool,
+) -> Result<(), Problem> {
+    match changed_networks(state, jobs, is_conditional)?.into_iter().next() {
+        Some(first) => Err(refusal(NETWORK_IN_USE, ReturnConflict::Network(first).to_string())),
+        None => Ok(()),
+    }
+}
+
+/// The same checks for a rollback or an undo.
+pub fn check_return(state: &State, jobs: &[&JobSpec], accepts_empty: bool) -> Result<(), Problem> {
+    match state.return_conflict(jobs, accepts_empty) {
+        None => Ok(()),
+        Some(conflict @ ReturnConflict::Network(_)) => {
+            Err(refusal(NETWORK_IN_USE, conflict.to_string()))
+        }
+        Some(conflict @ ReturnConflict::EmptyVolume(..)) => {
+            Err(refuse_empty(&conflict.to_string()))
+        }
+    }
+}
