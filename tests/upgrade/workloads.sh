@@ -210,8 +210,8 @@ start_compose() {
 }
 
 check_compose() {
+  eventually new_orch run compose.yaml --detach
   eventually orch run compose.yaml
-  eventually new_orch run compose.yaml
   eventually matches '1( 1)+' front_sees
 }
 
@@ -297,7 +297,7 @@ defaults_work() {
 has_first_work() { defaults_work "$1" | diff "$1.work" -; }
 
 # A finished batch job that is submitted by hand runs again, so only the source repeats the migration's file.
-run_defaults() { within manual "$1" run manual/jobs.yaml && within manual "$1" run manual/compose.yaml; }
+run_defaults() { within manual "$@" manual/jobs.yaml && within manual "$@" manual/compose.yaml; }
 
 push_defaults() {
   git -C synced -c user.name=test -c user.email=test@example.com commit --quiet --allow-empty -m "Round $round"
@@ -320,7 +320,7 @@ start_defaults() {
     expect within $project orch secret put admins admins
   done
   expect within manual orch run manual/migration.yaml
-  expect run_defaults orch
+  expect run_defaults orch run
   git init --quiet --initial-branch main synced
   git -C synced add .
   push_defaults
@@ -336,8 +336,9 @@ start_defaults() {
 
 check_defaults() {
   local project
-  eventually run_defaults orch
-  eventually run_defaults new_orch
+  # The new program can wait only at a new server.
+  eventually run_defaults new_orch run --detach
+  eventually run_defaults orch run
   push_defaults
   expect_defaults_synced
   for project in manual synced; do eventually has_first_work $project; done

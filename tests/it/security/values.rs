@@ -3,7 +3,6 @@
 use serde_json::{Value, json};
 use tokio_tungstenite::tungstenite::{self, client::IntoClientRequest as _};
 
-use super::with_token;
 use crate::support::shell::Shell;
 use crate::support::{Cluster, Http, tls_config};
 
@@ -166,8 +165,8 @@ fn a_viewer_gets_no_value_of_a_job() {
 
     let with = |permission: &str, path: &str| {
         let name = permission.replace(':', "-");
-        shell.run(&format!("orch role put {name} read:job {permission}")).ok();
-        let client = with_token(&cluster, "s1", &json!({ "name": name, "role": name }));
+        let token = shell.token(&format!("{name} --role viewer --allow {permission}"));
+        let client = cluster.api().with_token(token.split('"').nth(1));
         client.get(path).ok().text().contains(MARKER)
     };
     assert!(with("reveal:job", "/v1/jobs/web/spec") && with("logs:job", "/v1/jobs/crash"));

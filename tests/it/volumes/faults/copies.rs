@@ -142,11 +142,11 @@ fn a_host_that_returns_after_a_restore_raises_an_alert_and_can_be_chosen() {
     site.has_rows("db", "n2", 1000);
 
     site.cluster.process("n1").signal(Signal::CONT);
-    let choose = "orch volume use data --node n1 --yes";
+    let choose = "orch volume use data --node n1";
     site.shows("orch alert ls", "VolumeCopyReturned");
     site.shell.run("orch status db").ok().says(&["has returned", "last written by db", choose]);
     site.has_rows("db", "n2", 1000);
-    site.shell.run(choose).ok();
+    site.shell.run(&format!("{choose} --yes")).ok();
     site.has_rows("db", "n1", 2000);
     site.lacks("orch status db", "has returned");
     site.shell.run("orch volume status data").ok().says(&["on n1: present", "on n2: present"]);

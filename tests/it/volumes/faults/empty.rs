@@ -19,7 +19,7 @@ fn a_version_with_another_volume_or_runtime_names_the_data_that_it_leaves() {
     shell.run("orch plan db.yaml").ok().says(&warning);
     shell.run(&answering("no", "orch run db.yaml")).code(4).says(&warning);
     site.has_rows("db", "n1", 1000);
-    shell.run("orch run db.yaml").ok().says(&warning);
+    shell.run("orch run db.yaml --accept-empty").ok().says(&warning);
     site.has_no_table("db");
     shell.run("orch status db").ok().says(&warning);
     site.shows("orch alert ls", "VolumeDropped");
@@ -40,7 +40,7 @@ fn a_version_with_another_volume_or_runtime_names_the_data_that_it_leaves() {
     shell.run("orch run notes.yaml").ok();
     shell.wait(&psql(&sockets, CREATE));
     site.write_job("notes", "notes");
-    for command in ["plan notes.yaml", "run notes.yaml", "status notes"] {
+    for command in ["plan notes.yaml", "run notes.yaml --accept-empty", "status notes"] {
         shell.run(&format!("orch {command}")).ok().says(&[REPLACED, "notes --runtime process"]);
     }
     site.has_no_table("notes");

@@ -146,7 +146,7 @@ impl DatabaseSite {
     #[track_caller]
     fn start_job(&self, job: &str, volume: &str) {
         self.write_job(job, volume);
-        self.shell.run(&format!("orch run {job}.yaml")).ok();
+        self.shell.run(&format!("orch run {job}.yaml --accept-empty")).ok();
         self.shell.wait(&sql(job, CREATE));
     }
 

@@ -18,7 +18,7 @@ fn a_job_that_is_stopped_and_started_during_an_outage_waits_for_its_old_server()
         site.shell.run(&format!("touch {hold}")).ok();
         site.cluster.process("n1").signal(Signal::STOP);
         site.cluster.wait_for_node("n1", "lost");
-        site.shell.run("orch stop db --wait").ok().says(&["may still run on n1"]);
+        site.shell.run("orch stop db --wait").code(1).says(&["may still run on n1"]);
         site.shell.run(&format!("orch {start} --detach")).ok();
         site.cluster.process("n1").signal(Signal::CONT);
         site.cluster.wait_for_node("n1", "ready");
