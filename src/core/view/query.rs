@@ -191,7 +191,7 @@ pub struct ListVersions {
     pub limit: Option<usize>,
     /// The `next_cursor` of the previous page.
     pub cursor: Option<String>,
-    /// Whether to show the passwords and file contents in the job's definition. This needs the
+    /// Whether to show the values and file contents in the job's definition. This needs the
     /// permission `write:job`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub show_passwords: bool,
@@ -328,7 +328,7 @@ pub struct PlanQuery {
     pub project: Option<String>,
     /// The [consistency](/ui/manual/api#requests) of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
-    /// Whether the plan shows the passwords and file contents in the jobs' definitions. This needs
+    /// Whether the plan shows the values and file contents in the jobs' definitions. This needs
     /// the permission `write:job`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub show_passwords: bool,
@@ -344,7 +344,7 @@ pub struct PlanReleaseQuery {
     pub project: Option<String>,
     /// The [consistency](/ui/manual/api#requests) of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
-    /// Whether the plan shows the passwords and file contents in the jobs' definitions. This needs
+    /// Whether the plan shows the values and file contents in the jobs' definitions. This needs
     /// the permission `write:job`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub show_passwords: bool,

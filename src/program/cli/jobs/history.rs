@@ -23,7 +23,7 @@ pub(crate) struct HistoryArgs {
     job: JobRef,
     #[command(flatten)]
     project: ProjectFlag,
-    /// Show passwords and the contents of files; needs write:job
+    /// Show the values of variables, commands and files; needs write:job
     #[arg(long)]
     show_passwords: bool,
 }

@@ -52,7 +52,7 @@ pub(crate) struct StopArgs {
     /// Whether `--all` includes the jobs that have ended.
     #[arg(skip)]
     pub(crate) with_ended: bool,
-    /// Wait until the replicas have stopped
+    /// Wait until the replicas have stopped; exit code 1 if one is on a lost node
     #[arg(long, short)]
     wait: bool,
 }

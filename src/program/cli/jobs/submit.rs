@@ -132,7 +132,7 @@ impl Submission<'_> {
         self.plan_showing(false, context).await
     }
 
-    /// Like [`Self::plan`], with or without passwords.
+    /// Like [`Self::plan`], with or without values.
     pub(super) async fn plan_showing(
         self,
         show_passwords: bool,

@@ -1,6 +1,6 @@
 //! `/v1/jobs/{name}/resources`: changes CPU and memory in the stored job, and nothing else.
 //!
-//! A job file would not do: it is shown without passwords, and a submission renders templates
+//! A job file would not do: it is shown without values, and a submission renders templates
 //! again and drops Marathon's declaration.
 
 use std::sync::Arc;
