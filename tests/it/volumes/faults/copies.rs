@@ -75,9 +75,9 @@ fn the_outdated_copies_can_be_chosen_after_the_source_of_a_move_back_has_died() 
     site.kill_host("n2");
     site.cluster.wait_for_node("n2", "lost");
 
-    let choose = "orch volume use shop_data --node n1 --yes";
+    let choose = "orch volume use shop_data --node n1";
     site.shows("orch status shop/db", choose);
-    site.shell.run(choose).ok().says(&["newer writes"]);
+    site.shell.run(&format!("{choose} --yes")).ok().says(&["newer writes"]);
     site.wait_for_move("cancelled");
     for job in jobs {
         site.has_rows(job, "n1", 1000);
