@@ -170,6 +170,6 @@ fn postgresql_survives_each_fault_in_each_phase() {
     let page = include_str!("../../../src/manual/volumes.md");
     let mut blocks = page.split("```").filter_map(|block| block.strip_prefix("sh\n"));
     let block = blocks.find(|block| block.contains("orch volume use db-data --node n1")).unwrap();
-    shell.run(&format!("{}orch restart db", block.replace("n1", other))).ok();
+    shell.run(&format!("{}orch restart db", block.replace("n1", &format!("{other} --yes")))).ok();
     shell.wait("sh sql 'select i from t' | grep -x 1");
 }
