@@ -21,6 +21,7 @@ const WITHOUT: &[&str] = &[
     "POST /v1/plan/start",
     "POST /v1/plan/volumes",
     "POST /v1/policy-tests",
+    "POST /v1/progress",
     "POST /v1/rule-tests",
     "POST /v1/snapshot/plan",
     // They need a query; see `topics`.
@@ -69,6 +70,7 @@ fn requests(authority: &str, host: &str) -> Vec<(&'static str, &'static str, Val
     let config = r#"{"os":"linux","architecture":"amd64","rootfs":{},"config":{"Env":["A=hush"]}}"#;
     #[rustfmt::skip]
     let all = vec![
+        ("POST /v1/stops", "", json!({ "jobs": ["none"], "purge": true }), "purge=true stops=none"),
         ("POST /v1/projects", "", json!({ "name": "shop", "isolate": true }), "isolate=true project=shop"),
         ("PATCH /v1/projects/{name}", "shop", member, "max.memory=1Gi members.ci=developer project=shop"),
         ("PATCH /v1/projects/{name}/budget", "shop", json!({ "limits": { "cost": 20 } }), "budget=cost=20"),

@@ -54,6 +54,7 @@ pub(super) async fn stop_jobs(
     IdempotencyKey(key): IdempotencyKey,
     JsonBody(ask): JsonBody<StopRequest>,
 ) -> Result<Json<StopReply>, ProblemResponse> {
+    caller.audit.describe(serde_json::json!({ "stops": ask.jobs, "purge": ask.purge }));
     let mut ids = Vec::new();
     let mut seen = BTreeSet::new();
     for text in &ask.jobs {
