@@ -339,10 +339,9 @@ impl NetworkHub {
             }
             let Some(known) = state.node(node) else { return false };
             // One that still has a member keeps its key, since it may only lack the servers.
-            let drops_key =
-                known.state == NodeState::Lost && is_outside(node) && state.tunnel(node).is_some();
-            outdated.extend(drops_key.then(|| node.clone()));
-            drops_key || known.state == NodeState::Ready
+            let is_lost_with_key = known.state == NodeState::Lost && state.tunnel(node).is_some();
+            outdated.extend((is_lost_with_key && is_outside(node)).then(|| node.clone()));
+            is_lost_with_key || known.state == NodeState::Ready
         });
         self.settle_acknowledged();
         // A lost peer acknowledges nothing, so the addresses that are held for it would run out.

@@ -182,3 +182,16 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_lost_node_that_keeps_its_key_is_waited_for_in_a_network_that_it_has_left() {
+    let mut cluster = Cluster::new();
+    let (left, _) = cluster.run("left", OTHER, 3);
+    cluster.run("kept", SHOP, 3);
+    let (other, _) = cluster.run("other", OTHER, 1);
+    cluster.streams.remove(&3);
+    cluster.report(left, AllocStatus::Failed);
+    cluster.lose(3);
+    cluster.report(other, AllocStatus::Failed);
+    assert_eq!(cluster.leases(1), Some(1));
+}
