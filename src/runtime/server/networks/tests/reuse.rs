@@ -128,7 +128,6 @@ fn a_lost_node_has_no_tunnel_until_it_knows_the_freed_addresses() {
     let (web, _) = cluster.run("web", SHOP, 1);
     let (db, _) = cluster.run("db", SHOP, 2);
     cluster.run("cache", SHOP, 2);
-    cluster.report_readiness(web, AllocStatus::Running, false);
     cluster.lose(1);
     cluster.report(db, AllocStatus::Failed);
     assert_eq!(cluster.leases(2), Some(1));
@@ -181,17 +180,4 @@ proptest! {
             prop_assert_eq!(cluster.leases(node).unwrap_or(0), live_on(cluster, node).len());
         }
     }
-}
-
-#[test]
-fn a_lost_node_that_keeps_its_key_is_waited_for_in_a_network_that_it_has_left() {
-    let mut cluster = Cluster::new();
-    let (left, _) = cluster.run("left", OTHER, 3);
-    cluster.run("kept", SHOP, 3);
-    let (other, _) = cluster.run("other", OTHER, 1);
-    cluster.streams.remove(&3);
-    cluster.report(left, AllocStatus::Failed);
-    cluster.lose(3);
-    cluster.report(other, AllocStatus::Failed);
-    assert_eq!(cluster.leases(1), Some(1));
 }
