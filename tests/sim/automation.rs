@@ -146,6 +146,8 @@ fn version(word: &str, checks: &Value) -> UserRequest {
         "command": ["serve", word],
         "ports": { "http": "auto" },
         "expose": { "http": { "host": "front.example" } },
+        // Simulated tasks open no ports, so the check of a routed port could not pass.
+        "readiness": { "command": ["check"], "interval": "400ms" },
         "resources": { "cpu": 0.05, "memory": "16Mi" },
         "shutdown_delay": "0s",
         "disconnect": { "replace_after": "15s" },
