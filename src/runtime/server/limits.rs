@@ -118,6 +118,9 @@ pub const DISK_RESERVE_BYTES: u64 = 2 << 30;
 
 /// Time after a node's return until the addresses of its lost replicas are free again.
 pub const LOST_ADDRESS_HOLD_MS: u64 = 600_000;
+
+/// Addresses in use or held on one node from which lost nodes leave the cluster networks.
+pub const SCARCE_ADDRESSES_LEASED: usize = 200;
 /// Differences kept of each network; a node that is further behind gets all of it. Internal.
 pub const NETWORK_DELTAS_KEPT: usize = 128;
 

@@ -24,8 +24,8 @@ pub struct NetworkMember {
     pub aliases: Vec<String>,
     /// Whether it receives traffic.
     pub ready: bool,
-    /// Whether it runs without being ready, and receives traffic while its job has no ready member.
-    /// So services whose health checks need each other can start.
+    /// Whether it receives traffic only while its job has no ready member: it is not ready yet, and
+    /// its health check may need the others, or it was ready until its node was lost.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_fallback: bool,
     /// Whether proxies may connect to it.

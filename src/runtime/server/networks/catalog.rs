@@ -76,12 +76,16 @@ fn job_members(state: &State, id: &JobId, is_auth_job: bool) -> BTreeMap<Network
     let mut networks = BTreeMap::<NetworkId, JobMembers>::new();
     let Some(job) = state.job(id) else { return networks };
     let running = state.running_spec(job);
-    for alloc in state.live_of(id) {
+    // If only their agent has stopped, they still answer.
+    let has_ready = state.endpoints(id, job).next().is_some();
+    let lost = if has_ready { Vec::new() } else { state.lost_endpoints(id, job) };
+    let lost_ids: BTreeSet<AllocId> = lost.iter().map(|alloc| alloc.id).collect();
+    for alloc in state.live_of(id).chain(lost.into_iter().filter(|alloc| alloc.ended())) {
         let Some(address) = alloc.grant.address else { continue };
         let Some(spec) = state.spec_of(alloc) else { continue };
         let Some(task) = spec.cluster_task() else { continue };
         let ready = state.serves(job, alloc) && !alloc.has_exited();
-        let is_fallback = spec.is_compose()
+        let is_starting = spec.is_compose()
             && alloc.is_active()
             && alloc.status == AllocStatus::Running
             && !alloc.ready
@@ -97,7 +101,7 @@ fn job_members(state: &State, id: &JobId, is_auth_job: bool) -> BTreeMap<Network
                 index: alloc.index,
                 aliases: network.aliases.iter().map(|alias| alias.to_ascii_lowercase()).collect(),
                 ready,
-                is_fallback,
+                is_fallback: is_starting || lost_ids.contains(&alloc.id),
                 exposed,
                 is_caller: false,
             };

@@ -4,10 +4,10 @@
 //! for a node: when it is ready, it gets the differences since the digest that it has.
 //!
 //! Peers count for acknowledgements, and so do nodes that have yet to learn that they have left a
-//! network. A node that is lost or revoked is dropped from the tunnels of the others, so that its
-//! stale routes have no effect. A lost one loses its key before any address that it knew is freed,
-//! and has one again only when it has applied all removals. Until it is revoked or removed, the
-//! others keep its key for the connections that were open, and pass nothing else of its replicas.
+//! network. A node that is revoked, or lost without a member, is dropped from the tunnels of the
+//! others, so that its stale routes have no effect. A lost one loses its key before any address that
+//! it knew is freed, and has one again only when it has applied all removals. Until it is revoked or
+//! removed, the others keep its key for the connections that were open.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::Ipv4Addr;
@@ -20,7 +20,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::catalog::{NetworkCatalog, NetworkLayout, hosts_proxy};
 use super::commands::CommandClaims;
 use super::service_addresses;
-use crate::limits::{LOST_ADDRESS_HOLD_MS, NETWORK_DELTAS_KEPT};
+use crate::limits::{LOST_ADDRESS_HOLD_MS, NETWORK_DELTAS_KEPT, SCARCE_ADDRESSES_LEASED};
 use crate::model::jobs::allocation::AllocStatus;
 use crate::model::name::{AllocId, NodeName};
 use crate::model::networks::topology::{NetworkContents, NetworkDelta, NodeAddressing};
@@ -29,7 +29,7 @@ use crate::model::nodes::node::NodeState;
 use crate::model::time::Timestamp;
 use crate::rpc::{self, v1};
 use crate::state::State;
-use crate::state::networks::{AnnouncedTunnel, NetworkEdit};
+use crate::state::networks::{AnnouncedTunnel, NetworkEdit, NetworkHost};
 
 fn encode(value: &impl serde::Serialize) -> Bytes {
     // Plain data can always be packed.
@@ -84,7 +84,8 @@ pub struct NetworkHub {
     /// Addresses that a peer may still route: the networks that they have left, and at which
     /// position. Without a network, they left before this term.
     withdrawn: BTreeMap<Ipv4Addr, BTreeMap<Option<NetworkId>, u64>>,
-    /// The position at which an address has last left `withdrawn`.
+    /// The position at which a network has last ceased to hold an address in `withdrawn`. A node
+    /// without a key is not waited for, so it gets one only when it is that far.
     settled: u64,
     /// Nodes that have left a network, with the position that they have yet to acknowledge.
     former_peers: BTreeMap<(Option<NetworkId>, NodeName), u64>,
@@ -339,12 +340,16 @@ impl NetworkHub {
             }
             let Some(known) = state.node(node) else { return false };
             // One that still has a member keeps its key, since it may only lack the servers.
-            let drops_key =
-                known.state == NodeState::Lost && is_outside(node) && state.tunnel(node).is_some();
-            outdated.extend(drops_key.then(|| node.clone()));
-            drops_key || known.state == NodeState::Ready
+            let is_lost_with_key = known.state == NodeState::Lost && state.tunnel(node).is_some();
+            outdated.extend((is_lost_with_key && is_outside(node)).then(|| node.clone()));
+            is_lost_with_key || known.state == NodeState::Ready
         });
         self.settle_acknowledged();
+        // A lost peer acknowledges nothing, so the addresses that are held for it would run out.
+        if state.networks().hosts().values().any(|host| self.lacks_held_addresses(host)) {
+            let lost = self.blocks.keys().filter(|node| state.is_node_lost(node));
+            outdated.extend(lost.filter(|node| state.tunnel(node).is_some()).cloned());
+        }
         let mut edits: Vec<_> = outdated.into_iter().map(NetworkEdit::DropTunnel).collect();
         edits.extend(service_addresses::release(state));
         edits.extend(self.commands.sweep(state, now));
@@ -380,6 +385,14 @@ impl NetworkHub {
         edits
     }
 
+    fn lacks_held_addresses(&self, host: &NetworkHost) -> bool {
+        host.leases.len() >= SCARCE_ADDRESSES_LEASED
+            && host
+                .leases
+                .keys()
+                .any(|last| self.withdrawn.contains_key(&host.block.address(*last)))
+    }
+
     fn settle_acknowledged(&mut self) {
         if self.withdrawn.is_empty() && self.rotations.is_empty() {
             return;
@@ -400,14 +413,16 @@ impl NetworkHub {
         }
         let lowest = floors.values().copied().fold(inherited, u64::min);
         let floor = |id: &NetworkId| floors.get(id).copied().unwrap_or(u64::MAX);
-        let before = self.withdrawn.len();
+        let mut has_settled = false;
         self.withdrawn.retain(|_, left| {
+            let before = left.len();
             left.retain(|id, position| {
                 id.as_ref().map_or(lowest, floor).min(inherited) < *position
             });
+            has_settled |= left.len() < before;
             !left.is_empty()
         });
-        if self.withdrawn.len() < before {
+        if has_settled {
             self.settled = self.position;
         }
         for (block, position) in &self.rotations {

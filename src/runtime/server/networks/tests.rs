@@ -12,6 +12,7 @@ use futures::FutureExt as _;
 use tokio::sync::Notify;
 
 use super::NetworkHub;
+use crate::limits::SCARCE_ADDRESSES_LEASED;
 use crate::model::access::{MemberId, MemberRole};
 use crate::model::jobs::allocation::{AllocReport, AllocStatus, Health};
 use crate::model::name::{AllocId, JobId, NodeName};
@@ -68,6 +69,7 @@ impl Cluster {
 
     fn register(&mut self, node: u8) {
         let mut spec = Node::example(name(node).as_str()).spec;
+        spec.address = format!("192.0.2.{node}");
         spec.attributes.insert(SUPPORT_ATTRIBUTE.into(), "kernel".into());
         spec.attributes.insert(VIP_ATTRIBUTE.into(), "yes".into());
         spec.attributes.extend((node == 4).then(|| (PROXY_ATTRIBUTE.to_owned(), "yes".to_owned())));
@@ -205,17 +207,50 @@ fn a_replica_on_two_shared_networks_is_listed_once() {
 }
 
 #[test]
-fn names_and_the_address_return_with_a_lost_node() {
+fn a_lost_node_keeps_serving_its_names_and_addresses() {
     let mut cluster = Cluster::new();
     let (_, web) = cluster.run("web", SHOP, 1);
     let (id, db) = cluster.run("db", SHOP, 2);
     cluster.lose(2);
-    assert_eq!((cluster.nodes[&1].resolve(web, "db", true), cluster.leases(2)), (None, Some(1)));
+    let serves = |cluster: &Cluster| {
+        cluster.nodes[&1].resolve(web, "db", true) == Some(vec![db])
+            && cluster.nodes[&1].routes(db, id)
+    };
+    assert!(serves(&cluster));
+    cluster.hub = NetworkHub::default();
+    cluster.connect(1);
+    assert!(serves(&cluster));
     cluster.register(2);
     cluster.connect(2);
+    assert!(serves(&cluster));
     cluster.report(id, AllocStatus::Running);
     assert_eq!(cluster.nodes[&1].resolve(web, "db", true), Some(vec![db]));
     assert_eq!(cluster.nodes[&1].networks, cluster.nodes[&2].networks);
+}
+
+#[test]
+fn a_lost_replica_leaves_when_its_replacement_is_ready() {
+    let mut cluster = Cluster::new();
+    let (_, web) = cluster.run("web", SHOP, 1);
+    cluster.run("db", SHOP, 2);
+    cluster.lose(2);
+    let (_, db) = cluster.run("db", SHOP, 3);
+    assert_eq!(cluster.nodes[&1].resolve(web, "db", true), Some(vec![db]));
+    assert_eq!(cluster.peers(1), ["n3"]);
+}
+
+#[test]
+fn a_lost_node_leaves_before_the_others_run_out_of_addresses() {
+    let mut cluster = Cluster::new();
+    cluster.run("db", SHOP, 2);
+    cluster.run("web", SHOP, 1);
+    cluster.lose(2);
+    for held in 1..SCARCE_ADDRESSES_LEASED {
+        assert_eq!((cluster.leases(1), cluster.peers(1)), (Some(held), vec!["n2"]));
+        let (id, _) = cluster.run("worker", SHOP, 1);
+        cluster.report(id, AllocStatus::Failed);
+    }
+    assert_eq!((cluster.leases(1), cluster.peers(1)), (Some(1), vec![]));
 }
 
 #[test]
@@ -253,7 +288,8 @@ fn a_removed_node_leaves_no_member_and_no_block() {
 #[test]
 fn an_address_is_held_until_each_peer_has_dropped_it_or_is_lost() {
     let mut cluster = Cluster::new();
-    cluster.run("web", SHOP, 1);
+    let (web, _) = cluster.run("web", SHOP, 1);
+    cluster.report_readiness(web, AllocStatus::Running, false);
     let (db, _) = cluster.run("db", SHOP, 2);
     let (other, _) = cluster.run("x", OTHER, 3);
     cluster.streams.remove(&1);

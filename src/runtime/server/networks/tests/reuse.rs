@@ -128,6 +128,7 @@ fn a_lost_node_has_no_tunnel_until_it_knows_the_freed_addresses() {
     let (web, _) = cluster.run("web", SHOP, 1);
     let (db, _) = cluster.run("db", SHOP, 2);
     cluster.run("cache", SHOP, 2);
+    cluster.report_readiness(web, AllocStatus::Running, false);
     cluster.lose(1);
     cluster.report(db, AllocStatus::Failed);
     assert_eq!(cluster.leases(2), Some(1));
@@ -158,6 +159,22 @@ fn a_node_that_leaves_a_network_before_it_has_a_key_is_waited_for() {
     assert_eq!(lagging.cluster.leases(1), Some(2));
 }
 
+#[test]
+fn a_node_gets_no_key_while_it_routes_an_address_that_only_another_network_holds() {
+    use Step::{Deliver, EndOldest, NewLeader, Reconnect, Run};
+    let mut lagging = LaggingCluster { cluster: Cluster::new(), in_flight: BTreeMap::new() };
+    lagging.cluster.streams.clear();
+    lagging.take(1, NewLeader);
+    let before = [(1, Run(SHOP)), (2, Reconnect), (2, Deliver), (2, Run(OTHER)), (3, Run(BOTH))];
+    let stale = [(1, Reconnect), (3, EndOldest), (1, Deliver), (2, Deliver), (2, Deliver)];
+    for (node, step) in before.into_iter().chain(stale) {
+        lagging.take(node, step);
+    }
+    assert!(lagging.cluster.state.tunnel(&name(1)).is_none());
+    (0..2).for_each(|_| lagging.take(1, Deliver));
+    assert!(lagging.cluster.state.tunnel(&name(1)).is_some());
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
@@ -180,4 +197,17 @@ proptest! {
             prop_assert_eq!(cluster.leases(node).unwrap_or(0), live_on(cluster, node).len());
         }
     }
+}
+
+#[test]
+fn a_lost_node_that_keeps_its_key_is_waited_for_in_a_network_that_it_has_left() {
+    let mut cluster = Cluster::new();
+    let (left, _) = cluster.run("left", OTHER, 3);
+    cluster.run("kept", SHOP, 3);
+    let (other, _) = cluster.run("other", OTHER, 1);
+    cluster.streams.remove(&3);
+    cluster.report(left, AllocStatus::Failed);
+    cluster.lose(3);
+    cluster.report(other, AllocStatus::Failed);
+    assert_eq!(cluster.leases(1), Some(1));
 }
