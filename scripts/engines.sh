@@ -48,11 +48,11 @@ use_own_libraries() {
 # unpack_docker SUITE
 unpack_docker() {
   local top=$ENGINES/$1 init=tini-static
-  [ ! -e "$top/complete" ] || return 0
+  [ ! -e "$top/complete" ] || [ ! -e "$top/bin/docker-buildx" ] || return 0
   note "unpacking the Docker engine of Debian $1"
   [ "$1" != trixie ] || init=tini
-  unpack_packages "$1" "$top" docker.io docker-cli containerd runc "$init" libc6 libseccomp2
-  link_programs "$top" docker dockerd docker-proxy containerd containerd-shim-runc-v2 runc
+  unpack_packages "$1" "$top" docker.io docker-cli docker-buildx containerd runc "$init" libc6 libseccomp2
+  link_programs "$top" docker docker-buildx dockerd docker-proxy containerd containerd-shim-runc-v2 runc
   ln -s "$top/files/usr/bin/tini-static" "$top/bin/docker-init"
   use_own_libraries "$top" runc
   touch "$top/complete"

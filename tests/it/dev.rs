@@ -151,7 +151,8 @@ fn host_paths_are_those_below_the_directory_it_is_started_in() {
     assert_eq!(dev.orch(&page).ok().stdout, "a page\n");
     assert_eq!(std::fs::read(dev.directory.path().join("new/x")).unwrap(), b"x\n");
     let elsewhere = tempfile::tempdir().unwrap();
-    let refused = dev.orch(&["run", &compose(elsewhere.path()), "-p", "develsewhere"]);
+    let refused =
+        dev.orch(&["run", &compose(elsewhere.path()), "-p", "develsewhere", "--send-files=false"]);
     assert_eq!(refused.code, 1, "{refused}");
     refused.says(&[
         "outside --volume-root; start the agent of a node that has it with this flag",
@@ -159,6 +160,7 @@ fn host_paths_are_those_below_the_directory_it_is_started_in() {
     ]);
     let file = elsewhere.path().join("compose.yaml").display().to_string();
     dev.orch(&["plan", &file, "-p", "develsewhere"]).ok().says(&["add --send-files"]);
+    dev.orch(&["plan", &file, "-p", "devnew"]).ok().says(&["sent with the job"]);
 
     // A stored version would create a directory where a file appears.
     let file = dev.directory.path().join("compose.yaml");

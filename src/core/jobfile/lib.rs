@@ -76,6 +76,16 @@ pub fn read_with_loader(
     report.finish().map_or(Ok(jobs), Err)
 }
 
+/// Like [`read_with_loader`], for the JSON in a release. Encoding makes the files in it longer than
+/// the user's, so that only the request limits its size.
+pub fn read_translated(text: &str, project: &ProjectName) -> Result<Vec<JobSpec>, Vec<Problem>> {
+    let mut report = Diagnostics::default();
+    report.has_encoded_files = true;
+    let jobs =
+        jobs::list::jobs(text, Format::Json, project, jobs::list::read_submitted, &mut report);
+    report.finish().map_or(Ok(jobs), Err)
+}
+
 /// The projects that the jobs of a file name themselves.
 pub fn named_projects(text: &str, format: Format) -> Vec<ProjectName> {
     let documents = documents(text, format, &mut Diagnostics::default());

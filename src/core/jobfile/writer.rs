@@ -70,6 +70,7 @@ pub fn with_secrets(spec: &JobSpec) -> Value {
     put_unless_empty(&mut file, "labels", json!(spec.labels));
     if let Some(workflow) = &spec.workflow {
         workflow::add(&mut file, spec, workflow);
+        put_unless_empty(&mut file, "depends_on", depends_on(spec));
         put_unless_empty(&mut file, "placement", placement(spec));
         return Value::Object(file);
     }

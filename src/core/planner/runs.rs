@@ -6,6 +6,7 @@
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::Pass;
+use super::releases::{holds_schedules, is_during_release};
 use super::scheduler::{PlacementRequest, PreparedNodes};
 use crate::limits::{MISSED_RUNS_MAX, SCHEDULE_HOLD_MS};
 use crate::model::jobs::allocation::StopReason;
@@ -24,6 +25,8 @@ const CELLS_PER_PASS: usize = 1000;
 const MISSED_RUN_THRESHOLD: Millis = Millis::from_secs(60);
 /// Interval at which a waiting schedule is planned, since the confirmation of a gap emits no event.
 const HOLD_CHECK_INTERVAL: Millis = Millis::from_secs(5);
+/// The same for one that waits for a release, whose events are those of other jobs.
+const RELEASE_CHECK_INTERVAL: Millis = Millis::from_secs(1);
 
 /// Proposes to fire the timers that are due.
 pub(super) fn plan_timers(pass: &mut Pass<'_>) {
@@ -123,7 +126,18 @@ fn plan_schedules(pass: &mut Pass<'_>, id: &JobId, job: &Job) {
                     pass.plan.schedule_replan(until.min(now + HOLD_CHECK_INTERVAL));
                     continue;
                 }
-                let (times, after) = due_times(schedule, next, now - delay);
+                if holds_schedules(pass.state, id, job) {
+                    pass.plan.schedule_replan(now + RELEASE_CHECK_INTERVAL);
+                    continue;
+                }
+                let missed = match schedule.missed {
+                    MissedRunPolicy::None if is_during_release(pass.state, id, next + delay) => {
+                        MissedRunPolicy::One
+                    }
+                    own => own,
+                };
+                let (times, after) =
+                    due_times(&Schedule { missed, ..schedule.clone() }, next, now - delay);
                 (Some(next), times, after)
             }
         };

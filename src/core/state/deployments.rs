@@ -391,6 +391,9 @@ impl ApplyContext<'_> {
         }
         let job_id = deployment.job.clone();
         self.set_deployment(deployment, DeploymentStatus::Failed, why);
+        if !revert && job.spec().update.auto_revert {
+            self.cancel_undos(&job_id);
+        }
         let Some(from) = back else { return Ok(Reply::Done) };
         let mut job = (*job).clone();
         job.stable = Some(from);

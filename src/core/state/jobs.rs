@@ -323,10 +323,10 @@ impl State {
         let mut used: BTreeSet<u64> =
             self.allocs_of(id).filter(counts).map(|alloc| alloc.version).collect();
         used.extend(job.last_completed().map(|known| known.version));
-        let in_use = |version: u64| stable == Some(version) || used.contains(&version);
+        used.extend(self.releases.kept_versions(id));
+        let is_kept = |version: u64| stable == Some(version) || used.contains(&version);
         while job.versions.len() > JOB_VERSIONS_KEPT {
             let last = job.versions.len() - 1;
-            let is_kept = |version| in_use(version) || self.releases.keeps_version(id, version);
             let mut free = (0..last).filter(|place| !is_kept(job.versions[*place].version));
             // Many versions may differ only in their number of replicas: of those with identical
             // replicas, one healthy version is enough for a rollback.

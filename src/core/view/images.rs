@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use super::encoding::checkout::CheckoutCommit;
 use super::encoding::time::Time;
 
 /// A row in the list of the container images that were [pushed](/ui/manual/terms#words) to a
@@ -59,8 +60,8 @@ impl ImageView {
     }
 }
 
-/// What a client needs to know before it builds a container image and
-/// [pushes](/ui/manual/terms#words) the image to a project, such as the platforms to build for.
+/// What a client needs to know before it translates a Compose file for a project, builds its images
+/// and [pushes](/ui/manual/terms#words) them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ImageTargets {
     /// The platforms of the cluster's nodes, for example `linux/amd64`. Only nodes with a container
@@ -72,8 +73,29 @@ pub struct ImageTargets {
     /// set if there is no such obstacle.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refusal: Option<String>,
-    /// The names of the images that were pushed to the project, with their tags.
+    /// The names of the images that were pushed to the project and have not expired, with their
+    /// tags. Empty for a caller that may not submit jobs.
     pub names: Vec<String>,
+    /// For those of the names whose image `orch run` has built: the commit from which it was built.
+    #[serde(default)]
+    pub commits: BTreeMap<String, CheckoutCommit>,
+    /// For each job of the project, the names of its images that are not pushed, and that a node has
+    /// found.
+    #[serde(default)]
+    pub in_use: BTreeMap<String, Vec<String>>,
+    /// Whether the project's Compose services send their files. Absent if none has relative paths.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sends_files: Option<bool>,
+    /// Whether the project's Compose services are on cluster networks. Absent if it has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub spread: Option<bool>,
+    /// Whether a new application can be spread, since all nodes with a container engine take part in
+    /// cluster networks. False for `orch dev`.
+    #[serde(default)]
+    pub can_spread: bool,
+    /// The directories below which at least one node allows host paths.
+    #[serde(default)]
+    pub volume_roots: Vec<String>,
 }
 
 /// A list of container image layers, used while an image is pushed to a project. The request lists

@@ -19,7 +19,7 @@ use crate::common::output::format::{
 };
 use crate::common::output::{Cell, Output};
 use crate::common::target::{JobRef, ProjectFlag};
-use crate::deployments::deploy;
+use crate::deployments::{deploy, release};
 use crate::jobs::inspect::limits;
 use crate::jobs::ps;
 use crate::model::images::image::short;
@@ -96,6 +96,10 @@ async fn list(args: &StatusArgs, context: &Context) -> Result<(), Failure> {
         ..ListJobs::default()
     };
     let rows: Vec<JobRow> = context.client.list(ApiCall::get(["jobs"]).query(&query)).await?;
+    if output.is_text() {
+        let live = release::live_lines(args.project.name(), context).await;
+        live.lines().try_for_each(|line| output.text(line))?;
+    }
     alerts::print_firing(args.project.name(), None, context).await?;
     let headers =
         ["JOB", "TYPE", "VERSION", "STATE", "DESIRED", "RUNNING", "HEALTHY", "CHANGED", "MESSAGE"];
@@ -256,7 +260,8 @@ async fn image_warnings(
 pub(crate) fn describe(status: &JobStatus, output: &Output) -> String {
     let row = &status.row;
     let name = job_name(&row.project, &row.job);
-    let mut text = format!("{}\n", printable(&status.sentence));
+    let mut text = String::from_iter(status.release.iter().map(|it| printable(&it.message) + "\n"));
+    text.push_str(&format!("{}\n", printable(&status.sentence)));
     text.push_str(&format!(
         "{} job, {}, version {}, priority {}, created {} ago, changed {} ago\n",
         row.r#type,

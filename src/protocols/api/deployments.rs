@@ -1,6 +1,6 @@
 //! `/v1/deployments`, and the job requests that start a deployment: rollback and restart.
 //!
-//! The folder also has `releases`. May use `transport`, `configuration` and `jobs`.
+//! The folder also has `releases`. May use `transport`, `configuration`, `images` and `jobs`.
 
 pub(crate) mod progress;
 pub(crate) mod releases;

@@ -19,16 +19,17 @@ use crate::limits::{IMAGE_QUERY_NODES_MAX, IMAGE_QUERY_TIMEOUT_MS};
 use crate::model::deployments::deployment::DeploymentStatus;
 use crate::model::images::image::{
     ImageLookup, ImageQuery, ImageRef, ImageUpdate, ResolveOptions, names_registry, normalized,
-    short,
 };
 use crate::model::images::pushed::PushedImage;
 use crate::model::jobs::job::{JobSpec, PullPolicy, TaskRuntime, TaskSpec};
 use crate::model::name::{AllocId, NodeName};
 use crate::model::nodes::node::{Node, NodeState};
 use crate::model::projects::policy;
+use crate::query::deployments::members::short_pin;
 use crate::query::images::image::of_config;
 use crate::query::images::pushed::{first_use_warnings, reverted_push};
 use crate::server::look_up_image;
+use crate::state::format::Rule;
 use crate::state::images::ImagePin;
 use crate::state::{Job, State};
 
@@ -57,11 +58,17 @@ impl ImageChanges {
         (self.update != ImageUpdate::default()).then(|| self.update.clone())
     }
 
-    /// Pins the pushed names of a job, to the images of `exact` if that has them.
-    fn add_pushed(&mut self, state: &State, spec: &JobSpec, exact: &BTreeMap<&str, &PushedImage>) {
+    /// Pins those of the `names` of a job that are pushed, to the images of `exact` if that has them.
+    fn add_pushed(
+        &mut self,
+        state: &State,
+        spec: &JobSpec,
+        names: BTreeSet<&str>,
+        exact: &BTreeMap<&str, &PushedImage>,
+    ) {
         let job = state.job(&spec.id());
-        let running = job.filter(|job| job.active()).map(|job| image_names(job.spec()));
-        for name in image_names(spec) {
+        let running = job.filter(|job| job.active()).map(|job| policy::images(job.spec()));
+        for name in names {
             let pin = job.and_then(|job| job.pin(name));
             let before = pin.and_then(ImagePin::pushed);
             let asks_registry = self.update.pull && names_registry(name);
@@ -122,12 +129,32 @@ impl ImageChanges {
     }
 }
 
-/// The names that a version pins; the steps of workflows have their own pins.
 fn image_names(spec: &JobSpec) -> BTreeSet<&str> {
-    if spec.workflow.is_some() {
+    spec.tasks.iter().filter_map(|task| Some(task.image()?.0)).collect()
+}
+
+/// The names whose pushed images the version of a workflow pins: those that it pins already, and in
+/// a release all that its steps can't have built. `jobs` are those of its release.
+fn workflow_names<'s>(
+    state: &State,
+    spec: &'s JobSpec,
+    jobs: &[JobSpec],
+    exact: &BTreeMap<&str, &PushedImage>,
+) -> BTreeSet<&'s str> {
+    if !state.has(Rule::WholeReleases) {
         return BTreeSet::new();
     }
-    spec.tasks.iter().filter_map(|task| Some(task.image()?.0)).collect()
+    let job = state.job(&spec.id());
+    let is_plain = spec.workflow.as_ref().is_some_and(|workflow| workflow.plain);
+    let is_pinned = |name: &&str| {
+        job.and_then(|job| job.pin(name)?.pushed()).is_some()
+            || exact.contains_key(name)
+            || (is_plain && (jobs.len() > 1 || spec.all_tasks().any(TaskSpec::is_compose)))
+            || jobs
+                .iter()
+                .any(|other| other.project == spec.project && image_names(other).contains(name))
+    };
+    spec.pinnable_images().filter(is_pinned).collect()
 }
 
 /// The images of `pushed` that are meant for a job, by its names: not those that only the project
@@ -156,14 +183,6 @@ pub(super) fn depends_on_pushes(state: &State, spec: &JobSpec) -> bool {
     let active = state.job(&spec.id()).filter(|job| job.active());
     names.iter().any(|name| state.pushed_images().named(&spec.project, name).is_some())
         || (!names.is_empty() && active.is_some_and(|job| image_names(job.spec()) == names))
-}
-
-fn short_pin(pin: &ImagePin) -> Option<String> {
-    let resolved = || {
-        let local = || pin.local_ids().next().map(|id| short(id));
-        pin.shared().map(ImageRef::short).or_else(local).map(str::to_owned)
-    };
-    pin.pushed().map(PushedImage::short).or_else(resolved)
 }
 
 /// Podman, whose versions are below all of Docker's, can only ask a registry by pulling the image.
@@ -242,13 +261,23 @@ pub(super) async fn changes(
     let mut all = vec![ImageChanges::default(); jobs.len()];
     let mut queries = Vec::new();
     for (index, (spec, found)) in jobs.iter().zip(&mut all).enumerate() {
-        if pull && spec.workflow.is_some() {
-            let remedy = "each run resolves its names again, and pulls with pull_policy: always";
-            found.warnings.push(format!("--pull has no effect on {}: {remedy}", spec.id()));
-        }
-        found.update.pull = pull && spec.tasks.iter().any(|task| task.image().is_some());
         let exact = exact_images(state, spec, jobs, pushed);
-        found.add_pushed(state, spec, &exact);
+        let mut names = image_names(spec);
+        found.update.pull = pull && !names.is_empty();
+        if spec.workflow.is_some() {
+            names = workflow_names(state, spec, jobs, &exact);
+            let job = state.job(&spec.id()).filter(|job| job.active());
+            let has_pin = |name| job.and_then(|job| job.pin(name)?.shared()).is_some();
+            // Its next run asks the registry.
+            found.update.replace = pull && spec.pinnable_images().any(has_pin);
+            found.update.pull = pull && (found.update.replace || !names.is_empty());
+            if pull && !found.update.pull {
+                let remedy =
+                    "each run resolves its names again, and pulls with pull_policy: always";
+                found.warnings.push(format!("--pull has no effect on {}: {remedy}", spec.id()));
+            }
+        }
+        found.add_pushed(state, spec, names, &exact);
         // Any other version resolves its names when it starts.
         let job = state.job(&spec.id()).filter(|job| job.active() && (pull || spec.is_compose()));
         if let Some(job) = job {

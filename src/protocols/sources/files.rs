@@ -381,11 +381,11 @@ impl SourceReader<'_> {
             if all.is_empty() { problem(first, 0, "not a valid Compose file") } else { all }
         })?;
         application.notes.into_iter().for_each(|note| loader.warn(note));
-        if application.atomic {
+        if application.atomic == Some(true) {
             loader.warn("x-orch.atomic has no effect in a source".to_owned());
         }
-        for image in application.unbuilt {
-            loader.warn(format!("a source builds no images; the node must have {image}"));
+        for image in application.unbuilt.iter().filter(|image| !image.is_named) {
+            loader.warn(format!("a source builds no images; the node must have {}", image.name));
         }
         let mut places = BTreeMap::new();
         for file in given.iter().rev() {

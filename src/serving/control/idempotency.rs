@@ -64,7 +64,7 @@ fn caller_name(command: &mut Command) -> Option<&mut String> {
         },
         Command::ChangeRelease(change) => match &mut **change {
             ReleaseChange::Submit(submission) => Some(&mut submission.by),
-            ReleaseChange::Undo { by, .. } => Some(by),
+            ReleaseChange::Undo { by, .. } | ReleaseChange::Return { by, .. } => Some(by),
             ReleaseChange::Remove { .. } | ReleaseChange::End(_) => None,
         },
         Command::ChangeBudgets(change) => match &mut **change {

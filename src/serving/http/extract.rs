@@ -18,6 +18,7 @@ use crate::limits::{
     API_BODY_BYTES_MAX, API_BODY_DRAIN_BYTES, API_BODY_TIMEOUT_MS, API_SMALL_BODY_BYTES,
     IDEMPOTENCY_KEY_CHARS_MAX,
 };
+use crate::model::limits::RELEASE_BODY_BYTES_MAX;
 use crate::model::values::expression::quote_too_long;
 use crate::model::values::problem::nearest;
 use crate::model::values::text::decode;
@@ -274,12 +275,30 @@ impl<T: DeserializeOwned + Send + 'static> FromRequest<Context> for ExactJsonBod
     }
 }
 
-async fn json_bytes(request: Request, context: &Context) -> Result<Bytes, ProblemResponse> {
-    let media_type = media_type(request.headers());
-    if media_type.as_deref() != Some("application/json") {
-        return Err(unsupported_media_type(media_type.as_deref(), "application/json").into());
+fn require_json(request: &Request) -> Result<(), Problem> {
+    match media_type(request.headers()).as_deref() {
+        Some("application/json") => Ok(()),
+        other => Err(unsupported_media_type(other, "application/json")),
     }
+}
+
+async fn json_bytes(request: Request, context: &Context) -> Result<Bytes, ProblemResponse> {
+    require_json(&request)?;
     Ok(WholeBody::from_request(request, context).await?.0)
+}
+
+/// Like [`SizedJsonBody`], for a request that has the contents of files.
+#[derive(Debug)]
+pub struct LargeJsonBody<T>(pub T, pub usize);
+
+impl<T: DeserializeOwned + Send + 'static> FromRequest<Context> for LargeJsonBody<T> {
+    type Rejection = ProblemResponse;
+    async fn from_request(request: Request, context: &Context) -> Result<Self, ProblemResponse> {
+        require_json(&request)?;
+        let body = body_within(request.into_body(), RELEASE_BODY_BYTES_MAX).await?;
+        let bytes = body.len();
+        Ok(Self(read_json(context, body).await?, bytes))
+    }
 }
 
 /// Like [`JsonBody`]; the default if there is neither a body nor a content type.

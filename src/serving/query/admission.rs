@@ -98,8 +98,7 @@ pub fn changed_networks(
         })
     {
         return refuse(format!(
-            "{} runs with --spread; add that flag or x-orch: {{ spread: true }}, or stop the \
-             services first",
+            "{} is spread over nodes; add x-orch: {{ spread: true }}, or stop the services first",
             job.id()
         ));
     }

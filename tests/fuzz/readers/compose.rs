@@ -43,7 +43,11 @@ pub fn feed(data: &[u8]) {
     let Some(text) = files.get(NAMES[0]).cloned() else { return };
     let _ = is_compose(&text);
     let given = vec![ComposeFile { name: NAMES[0].to_owned(), text }];
-    let choice = ComposeOptions { spread: data.len().is_multiple_of(2), ..Default::default() };
+    let choice = ComposeOptions {
+        spread: Some(data.len().is_multiple_of(2)),
+        build: data.len().is_multiple_of(3),
+        ..Default::default()
+    };
     match read(given, Box::new(Files(files)), &choice) {
         Ok(found) => assert!(!found.jobs.is_empty() && found.jobs.len() <= found.names.len()),
         Err(refused) => {

@@ -69,7 +69,7 @@ fn data_survives_an_update_from_another_checkout() {
 
     let laptop = cluster.path().join("laptop");
     let first = check_out(&laptop, &project, "one");
-    developer(&["run", "--send-files", &first]).ok();
+    developer(&["run", &first]).ok();
     in_server("echo photo >/uploads/photo");
     for name in ["library", "postgres"] {
         assert!(!laptop.join(name).exists(), "{name} was created in the checkout");
@@ -82,9 +82,9 @@ fn data_survives_an_update_from_another_checkout() {
     for name in ["library", "postgres"] {
         fs::create_dir(pipeline.join(name)).unwrap();
     }
-    let plan = developer(&["plan", "--send-files", &second]).ok().says(&["DB_PASSWORD"]);
+    let plan = developer(&["plan", &second]).ok().says(&["DB_PASSWORD"]);
     assert!(!plan.to_string().contains("password-of-"), "{plan}");
-    developer(&["run", "--send-files", &second]).ok();
+    developer(&["run", &second]).ok();
     let found = in_server(
         "cat /www/release /etc/server.conf /uploads/photo; wget -qO- http://database/release
          test -f /etc/localtime",
@@ -92,7 +92,7 @@ fn data_survives_an_update_from_another_checkout() {
     assert_eq!(found, "two\nsettings of two\nphoto\none\ntwo\n");
 
     let third = check_out(&cluster.path().join("builds/8"), &project, "two");
-    let plan = developer(&["plan", "--send-files", &third, "-o", "json"]).ok().json();
+    let plan = developer(&["plan", &third, "-o", "json"]).ok().json();
     let jobs = plan.as_array().unwrap();
     let actions: Vec<&Value> = jobs.iter().map(|job| &job["action"]).collect();
     assert_eq!(actions, ["none", "none"], "the path of a checkout must not be part of a job");

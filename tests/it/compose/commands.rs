@@ -194,3 +194,29 @@ fn a_changed_network_does_not_stop_a_migration() {
     cluster.orch(&["stop", "--wait", "shop/migrate"]).ok();
     cluster.orch(&["run", "-d", &changed]).ok();
 }
+
+#[test]
+fn the_limits_of_sent_files_count_their_own_bytes() {
+    let cluster = Cluster::start(1);
+    let write = |name: &str, bytes: &[u8]| {
+        let path = cluster.path().join(name);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(&path, bytes).unwrap();
+        path.display().to_string()
+    };
+    // JSON needs six bytes for each of the one, and Base64 a third more for the other.
+    write("site/text", &[1; 512 << 10]);
+    write("site/binary", &[0; 512 << 10]);
+    for number in 0..4100 {
+        write(&format!("site/modules/{number}"), b"");
+    }
+    let service = "{ image: x, scale: 0, volumes: ['./site:/site:ro', /site/modules] }";
+    let file =
+        write("compose.yaml", format!("name: default\nservices:\n  a: {service}\n").as_bytes());
+    cluster.orch(&["run", &file, "--atomic"]).ok().says(&["release 1 is live"]);
+
+    write("site/more", b"1");
+    cluster.orch(&["run", &file]).code(1).says(&["have 1048577 bytes", "site/text takes 524288"]);
+    write("site/more", &[0; 2 << 20]);
+    cluster.orch(&["run", &file]).code(1).says(&["site/more: it has more than", "into the image"]);
+}

@@ -52,7 +52,7 @@ impl Project {
 }
 
 /// The images with this label. They are removed at the end: declare it before the cluster.
-struct Images(String);
+pub(super) struct Images(pub(super) String);
 
 impl Drop for Images {
     fn drop(&mut self) {
@@ -83,10 +83,17 @@ fn one_service_is_built_and_a_failed_build_changes_nothing() {
   broken: { build: { dockerfile_inline: "FROM IMAGE\nCOPY absent /" }, depends_on: [app] }
 "#,
     );
-    // The node's engine is the builder, so that a refused push does no harm.
     project.orch(&["project", "create", &project.name, "--max", "images=1Ki"]).ok();
-    let run = project.orch(&["run", "--build", "--only", "app", "-o", "json"]).ok();
-    assert_eq!(run.says(&["is not pushed, but", "quota of images"]).json()[0]["outcome"], "up");
+    project
+        .orch(&["run", "--only", "app"])
+        .code(4)
+        .says(&["quota of images", "no job was changed"]);
+    project.orch(&["project", "set", &project.name, "--max", "images=none"]).ok();
+    let refused = project.orch(&["run", "--only", "app", "--if-version", "9"]);
+    refused.code(4).says(&["built 1 image", "version 9 was expected"]);
+    assert_eq!(project.orch(&["image", "ls", "-o", "json"]).ok().json(), json!([]));
+    let run = project.orch(&["run", "--only", "app", "-o", "json"]).ok();
+    assert_eq!(run.json()[0]["outcome"], "up");
     let app = project.container("app");
     assert_eq!(app["Config"]["Labels"]["word"], "one");
     let resources = ["Memory", "MemoryReservation", "CpuShares"].map(|key| &app["HostConfig"][key]);
@@ -97,17 +104,11 @@ fn one_service_is_built_and_a_failed_build_changes_nothing() {
         .orch(&["run", "--build"])
         .code(1)
         .says(&["absent", "services.broken.build: docker build failed"]);
-    let image = docker(&["image", "inspect", "-f", "{{.Id}}", &format!("{}-app", project.name)]);
-    assert_eq!(app["Image"], image.unwrap());
-    project.orch(&["plan"]).ok().says(&["app: no changes", "broken: new service job"]);
-
-    project.orch(&["project", "set", &project.name, "--max", "images=none"]).ok();
-    let refused = project.orch(&["run", "--build", "--only", "app", "--if-version", "9"]);
-    refused.code(4).says(&["built 1 image", "not at 9"]);
-    assert_eq!(
-        project.orch(&["image", "ls", "-p", &project.name, "-o", "json"]).ok().json(),
-        serde_json::json!([])
-    );
+    project.orch(&["plan"]).ok().says(&[
+        "app: no changes",
+        "broken: new service job",
+        "not built yet",
+    ]);
 }
 
 #[test]

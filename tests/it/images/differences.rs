@@ -7,12 +7,12 @@ use crate::support::Cluster;
 use crate::support::docker::{IMAGE, docker_at, make_image};
 use crate::support::shell::Shell;
 
-/// Not pushed by `--build`, and each engine has a network of its own, in which no registry listens.
+/// Each engine has a network of its own, in which no registry listens.
 const NAME: &str = "127.0.0.1:9/app:1";
 const TASK: &str = "command: [sleep, '1000'], stop_signal: SIGKILL, network_mode: none";
 
 #[test]
-fn another_image_under_a_name_is_noticed_by_plan_status_build_and_move() {
+fn another_image_under_a_name_is_noticed_by_plan_status_and_move() {
     let engines = [Engine::start(), Engine::start()];
     let [one, two] = engines.each_ref().map(Engine::socket);
     let mut cluster = Cluster::secure(1);
@@ -52,25 +52,6 @@ fn another_image_under_a_name_is_noticed_by_plan_status_build_and_move() {
         let output = shell.run(line).ok().to_string();
         assert!(!output.contains("between nodes"), "{output}");
     }
-
-    // A plan places no job that waits for a migration.
-    let migrate = format!("image: {IMAGE}, command: ['true'], network_mode: none");
-    let needs = "depends_on: { migrate: { condition: service_completed_successfully } }";
-    let app = format!("build: ., image: '{NAME}', {TASK}, {needs}, deploy: {{ mode: global }}");
-    let services = format!("migrate: {{ {migrate} }}, app: {{ {app} }}");
-    shell.write("compose.yaml", &format!("name: default\nservices: {{ {services} }}\n"));
-    shell.write("Dockerfile", &format!("FROM {IMAGE}\nENV CODE=3\n"));
-    let run = format!("{} orch run --build", host(&one));
-    shell.run(&run).code(1).says(&["n2 would run another image", "no job was changed", &push]);
-    assert_ne!(shell.run("orch status app").code, 0);
-    let idle = format!("build: ., image: '{NAME}', {TASK}, deploy: {{ replicas: 0 }}");
-    let step = format!("image: '{NAME}', run: 'true'");
-    shell.write("idle.yaml", &format!("name: default\nservices: {{ idle: {{ {idle} }} }}\n"));
-    shell.write("flow.yaml", &format!("{{ job: flow, steps: {{ one: {{ {step} }} }} }}"));
-    let with_flow = format!("{run} idle.yaml flow.yaml --detach");
-    shell.run(&with_flow).code(1).says(&["job flow", "n2 would run another image"]);
-    build(&two, 3);
-    shell.run(&run).ok().says(&["app version 1 is up"]);
 
     let placement = "placement: { prefer: [{ 'node.name == n1': 100 }] }";
     let job = format!("{{ job: db, replicas: 1, {service}, {placement}, volumes: ['data:/d'] }}");

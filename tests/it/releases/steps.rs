@@ -63,7 +63,9 @@ pub fn undone_releases(shop: &impl Shop, client: &ShopClient) {
         assert_eq!(shop.migrations(), migrations, "an undo runs no migration");
     };
 
-    shop.orch(&["run", &shop.file(3, "migrate")]).code(1).says(&["orch release undo 3"]);
+    shop.orch(&["run", "--atomic=false", &shop.file(3, "migrate")])
+        .code(1)
+        .says(&["orch release undo 3"]);
     shop.wait_for("releases/3", "blocked");
     client.wait_for(2);
     shop.orch(&["release", "undo", "3", "--yes"]).ok().says(&["secrets"]);
@@ -71,7 +73,7 @@ pub fn undone_releases(shop: &impl Shop, client: &ShopClient) {
     let history = shop.orch(&["history", "web", "-o", "json"]).ok();
     history.says(&["release 3, which has failed and was undone", "even if its migration"]);
 
-    shop.orch(&["run", "--atomic", &shop.file(5, "worker")]).code(1).says(&["worker"]);
+    shop.orch(&["run", &shop.file(5, "worker")]).code(1).says(&["worker"]);
     assert_eq!(shop.definitions(), good, "the command ends after the undo");
     is_undone_by(6, "1\n2\n3\n5\n");
 

@@ -90,6 +90,7 @@ const EXPECTED: &[(&str, &[&str])] = &[
             "GET /v1/projects/{name}",
             "GET /v1/projects/{name}/usage",
             "GET /v1/proxies",
+            "GET /v1/images/targets",
             "GET /v1/releases",
             "GET /v1/releases/{number}",
             "GET /v1/routes",
@@ -198,7 +199,6 @@ const EXPECTED: &[(&str, &[&str])] = &[
         "developer admin",
         &[
             "DELETE /v1/images",
-            "GET /v1/images/targets",
             "POST /v1/images",
             "POST /v1/images/missing",
             "PUT /v1/images/blobs/{digest}",

@@ -249,8 +249,10 @@ impl Cluster {
         is_server: bool,
     ) {
         let log = self.path().join(format!("{name}.log"));
-        // All agents of a machine would want the same addresses for DNS.
-        let environment = [("ORCH_LOG", LOG), ("ORCH_DNS_ADDR", "none")];
+        // All agents of a machine would want the same addresses for DNS, and the same device for
+        // cluster networks.
+        let environment =
+            [("ORCH_LOG", LOG), ("ORCH_DNS_ADDR", "none"), ("ORCH_NETWORK_PORT", "0")];
         let environment =
             environment.map(|(key, value)| (key.to_owned(), value.to_owned())).to_vec();
         let member = Member {

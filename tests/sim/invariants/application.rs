@@ -14,6 +14,8 @@ use orch::state::{Job, JobChange, JobOutcome, State};
 
 /// The name of the application's batch job.
 pub const MIGRATION: &str = "migrate";
+/// That of its scheduled job.
+pub const SCHEDULED: &str = "report";
 
 /// A submission of several jobs.
 #[derive(Debug)]
@@ -30,6 +32,10 @@ pub struct ApplicationHistory {
     pub sent: Vec<SentRelease>,
     /// The revisions whose migration has completed since it was last submitted.
     migrated: BTreeSet<u64>,
+    /// The same at any time.
+    once_migrated: BTreeSet<u64>,
+    /// The revisions that scheduled runs have had.
+    pub scheduled: BTreeSet<u64>,
     /// The job and the command of each version that was reported as failed.
     failed: BTreeSet<(JobId, Vec<String>)>,
 }
@@ -40,13 +46,15 @@ impl Default for ApplicationHistory {
             state: State::before_log(),
             sent: Vec::new(),
             migrated: BTreeSet::new(),
+            once_migrated: BTreeSet::new(),
+            scheduled: BTreeSet::new(),
             failed: BTreeSet::new(),
         }
     }
 }
 
 pub fn revision_of(spec: &JobSpec) -> u64 {
-    spec.tasks[0].command.last().unwrap().parse().unwrap()
+    content(spec).1.last().unwrap().parse().unwrap()
 }
 
 /// Whether a release waits for an operator: one of its jobs has failed, and may be retried.
@@ -61,7 +69,7 @@ fn has_failed(state: &State, job: &Job) -> bool {
 }
 
 fn content(spec: &JobSpec) -> (JobId, Vec<String>) {
-    (spec.id(), spec.tasks[0].command.clone())
+    (spec.id(), spec.all_tasks().next().unwrap().command.clone())
 }
 
 impl ApplicationHistory {
@@ -71,6 +79,7 @@ impl ApplicationHistory {
         check_stops(index, &self.state, now);
         self.check_starts(index, now);
         self.check_returns(index, now);
+        self.check_scheduled_runs(index, now);
         self.state = now.clone();
     }
 
@@ -90,13 +99,39 @@ impl ApplicationHistory {
                 self.migrated.insert(revision_of(migration.spec_of(run.version)));
             }
         }
+        self.once_migrated.extend(&self.migrated);
         for alloc in now.allocs().filter(|alloc| self.state.alloc(alloc.id).is_none()) {
-            let spec = now.job(&alloc.job).unwrap().spec_of(alloc.version);
+            let spec = now.spec_of(alloc).unwrap();
             let revision = revision_of(spec);
             assert!(
                 spec.depends_on.is_empty() || self.migrated.contains(&revision),
                 "entry {index} starts revision {revision} before its migration: {alloc:#?}"
             );
+        }
+    }
+
+    /// No scheduled run starts during the migration of a release, before that of its own revision, or
+    /// with a revision of which a service has failed.
+    fn check_scheduled_runs(&mut self, index: u64, now: &State) {
+        let migration: JobId = MIGRATION.parse().unwrap();
+        let id = SCHEDULED.parse().unwrap();
+        for run in now.runs().of(&id).filter(|run| run.created_at > self.state.stamp().at) {
+            let revision = revision_of(run.workflow.tasks().next().unwrap());
+            let is_migrating = |state: &State| {
+                state.releases().open().any(|release| release.jobs.contains_key(&migration.name))
+                    && state.live_of(&migration).any(|alloc| alloc.is_active())
+            };
+            let has_failed = self.failed.iter().any(|(job, command)| {
+                *job != migration && command.last() == Some(&revision.to_string())
+            });
+            assert!(
+                self.once_migrated.contains(&revision)
+                    && !has_failed
+                    && !(is_migrating(&self.state) && is_migrating(now)),
+                "entry {index} starts a scheduled run of revision {revision}: {:#?}",
+                Vec::from_iter(now.releases().open())
+            );
+            self.scheduled.insert(revision);
         }
     }
 

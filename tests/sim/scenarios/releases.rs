@@ -22,7 +22,7 @@ use crate::agents::Fleet;
 use crate::cluster::{API, Cluster, Setup, server_addr};
 use crate::http;
 use crate::invariants::application::{
-    ApplicationHistory, MIGRATION, SentRelease, may_stay_open, revision_of,
+    ApplicationHistory, MIGRATION, SCHEDULED, SentRelease, may_stay_open, revision_of,
 };
 use crate::kernel::HostId;
 use crate::machine::{FAILS, WORKS};
@@ -67,12 +67,20 @@ struct AppFile {
     front: &'static str,
     removes: Option<&'static str>,
     has_fixed_port: bool,
-    atomic: bool,
+    /// None is the default.
+    atomic: Option<bool>,
 }
 
 impl AppFile {
     fn new(revision: u64, defect: Defect) -> Self {
-        Self { revision, defect, front: WEB, removes: None, has_fixed_port: false, atomic: false }
+        Self {
+            revision,
+            defect,
+            front: WEB,
+            removes: None,
+            has_fixed_port: false,
+            atomic: Some(false),
+        }
     }
 
     /// The web service gets this name, and the job with its other name leaves.
@@ -108,6 +116,16 @@ impl AppFile {
         job
     }
 
+    fn report(self) -> Value {
+        json!({
+            "job": SCHEDULED,
+            "trigger": { "every": "4s" },
+            "command": [WORKS, "200", self.revision.to_string()],
+            "resources": { "cpu": 0.05, "memory": "16Mi" },
+            "depends_on": { MIGRATION: "completed" },
+        })
+    }
+
     fn web(self, name: &str) -> Value {
         let port = if self.has_fixed_port { json!({ "host": 8080 }) } else { json!("auto") };
         let mut job = service(name, SERVES, self.revision);
@@ -119,7 +137,7 @@ impl AppFile {
 
     /// The migration comes last, so that the server has to sort them.
     fn jobs(self) -> Vec<Value> {
-        let mut jobs = vec![self.web(self.front), self.worker()];
+        let mut jobs = vec![self.web(self.front), self.worker(), self.report()];
         jobs.extend((self.defect == Defect::Refused).then(|| self.web(SITE)));
         jobs.push(self.migration());
         jobs
@@ -146,7 +164,7 @@ fn job_id(name: &str) -> JobId {
 
 /// The jobs with a ready replica, each with the revision of that.
 fn serving(state: &State) -> BTreeSet<(&str, u64)> {
-    let ready = state.allocs().filter(|alloc| alloc.available());
+    let ready = state.allocs().filter(|alloc| alloc.available() && alloc.job != job_id(SCHEDULED));
     let found = ready.map(|alloc| {
         let spec = state.job(&alloc.job).unwrap().spec_of(alloc.version);
         (alloc.job.name.as_str(), revision_of(spec))
@@ -187,6 +205,9 @@ pub fn run(trace: &Trace) -> Vec<&'static str> {
     this.fail_releases();
     this.overlap_and_rename();
     this.restore_snapshots();
+    this.cluster.until("a run of the last revision", RECOVERY_TIMEOUT, |cluster| {
+        cluster.invariants().application.as_ref().unwrap().scheduled.contains(&16)
+    });
     this.cluster.settle(RECOVERY_TIMEOUT);
     this.cluster.kernel.end_all();
     Vec::from(EXPECTED)
@@ -215,11 +236,11 @@ impl ReleaseScenario {
         self.require(format!("/v1/jobs/{MIGRATION}/rollback"), json!({}));
         self.settle(&old);
 
-        for file in [
-            AppFile::new(5, Defect::MigrationFails),
-            AppFile::new(6, Defect::WorkerCrashes).renamed_to(SITE),
+        for (file, atomic) in [
+            (AppFile::new(5, Defect::MigrationFails), Some(true)),
+            (AppFile::new(6, Defect::WorkerCrashes).renamed_to(SITE), None),
         ] {
-            self.release(AppFile { atomic: true, ..file });
+            self.release(AppFile { atomic, ..file });
             self.settle(&old);
         }
 
@@ -228,25 +249,25 @@ impl ReleaseScenario {
         self.undo(number);
         self.settle(&old);
 
-        // The undo of the fix must pass over the worker's failed version.
+        // The undo of the fix must pass over the failed release.
         self.release(AppFile::new(8, Defect::WorkerStaysFailed));
         self.settle(&[(WEB, 8), (WORKER, 2)]);
         let number = self.release(AppFile::new(9, Defect::None));
         self.settle(&[(WEB, 9), (WORKER, 9)]);
         self.undo(number);
-        self.settle(&[(WEB, 8), (WORKER, 2)]);
+        self.settle(&old);
     }
 
     fn overlap_and_rename(&mut self) {
         // Single jobs supersede the release, which then removes nothing.
         self.release(AppFile::new(10, Defect::MigrationFails).renamed_to(SITE));
-        self.settle(&[(WEB, 8), (WORKER, 2)]);
+        self.settle(&[(WEB, 2), (WORKER, 2)]);
         let fixed = AppFile::new(10, Defect::None);
         let mut worker = fixed.worker();
         worker["command"][0] = json!("patched");
         self.require("/v1/jobs".to_owned(), worker);
         self.require("/v1/jobs".to_owned(), fixed.migration());
-        self.settle(&[(WEB, 8), (SITE, 10), (WORKER, 10)]);
+        self.settle(&[(WEB, 2), (SITE, 10), (WORKER, 10)]);
 
         self.release(AppFile::new(11, Defect::MigrationHangs).renamed_to(SITE));
         let with_port =

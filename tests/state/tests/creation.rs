@@ -9,8 +9,7 @@ use crate::{Command, RejectedCode, Request, Stamp, State};
 
 fn release(specs: Vec<Arc<JobSpec>>) -> Command {
     let by = "ann".to_owned();
-    ReleaseChange::Submit(ReleaseSubmission { specs, removes: Vec::new(), atomic: false, by })
-        .into()
+    ReleaseChange::Submit(ReleaseSubmission { specs, by, ..Default::default() }).into()
 }
 
 fn create(state: &mut State, key: &str, command: &Command) -> Result<(), RejectedCode> {

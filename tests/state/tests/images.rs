@@ -42,7 +42,7 @@ fn put(name: &str, number: u8) -> Command {
     let declared = ImageConfig::default();
     let manifest = ImageManifest { platform: AMD64.into(), layers: vec![digest(0)], declared };
     let images = vec![(digest(number), manifest)];
-    ImageChange::Put { project: project(), name: name.into(), images }.into()
+    ImageChange::Put { project: project(), name: name.into(), images, checkout: None }.into()
 }
 
 fn push(name: &str, number: u8) -> [Command; 5] {

@@ -48,6 +48,11 @@ fn undo(number: u64) -> Command {
     ReleaseChange::Undo { release: numbered(number), except, by: "ann".into() }.into()
 }
 
+pub(super) fn return_to(number: u64) -> Command {
+    let except = BTreeSet::new();
+    ReleaseChange::Return { release: numbered(number), except, by: "ann".into() }.into()
+}
+
 #[track_caller]
 fn apply(state: &mut State, commands: impl IntoIterator<Item = Command>) {
     for applied in run(state, commands) {
@@ -84,13 +89,20 @@ fn standby(state: &State, name: &str) -> Option<u64> {
 }
 
 pub(super) fn arb_change() -> impl Strategy<Value = Command> {
-    (0..4_u8, 1..4_u64, 0..3_u8).prop_map(|(kind, number, job)| {
+    (0..6_u8, 1..4_u64, 0..3_u8).prop_map(|(kind, number, job)| {
         let name = |offset: u8| format!("j{}", (job + offset) % 3);
         let batch = spec(&name(1), JobKind::once(None), &number.to_string());
         match kind {
             0 => release(&[service(&name(0), number as u32), batch], &[]),
             1 => release(&[exposed(&name(0))], &[name(2).as_str()]),
             2 => ReleaseChange::End(numbered(number)).into(),
+            3 => return_to(number),
+            4 => {
+                let specs = vec![service(&name(0), number as u32), batch];
+                let submission =
+                    ReleaseSubmission { specs, undoes_by_default: true, ..Default::default() };
+                ReleaseChange::Submit(submission).into()
+            }
             _ => undo(number),
         }
     })
@@ -174,7 +186,7 @@ fn an_undo_outlasts_many_restarts() {
     }
     deploy(&mut state, undo(2));
     assert_eq!(state.job(&id("web")).unwrap().spec().tasks[0].command, ["a"]);
-    let again = state.preview_undo(&numbered(2), &BTreeSet::new());
+    let again = state.preview_undo(&state.undo_of(&numbered(2)).unwrap(), &BTreeSet::new());
     assert_eq!(again, Err(UndoRefusal::NothingLeft(numbered(2))));
 }
 
@@ -190,7 +202,9 @@ fn a_new_job_of_a_purged_name_is_not_undone() {
     apply(&mut state, [submit(idle("web", "x")), submit(idle("web", "y"))]);
     let preview = |except: &[&str]| {
         let except = except.iter().map(|name| name.parse().unwrap()).collect();
-        state.preview_undo(&numbered(2), &except).map(|plan| plan.returns.len())
+        state
+            .preview_undo(&state.undo_of(&numbered(2)).unwrap(), &except)
+            .map(|plan| plan.returns.len())
     };
     assert_eq!(preview(&[]), Err(UndoRefusal::Purged(id("web"))));
     assert_eq!(preview(&["wbe"]), Err(UndoRefusal::UnknownException(id("wbe"))));

@@ -33,6 +33,11 @@ export function changes({ jobs, removals, hidden }: Release): string {
     .join('; ');
 }
 
+/** The short ID and the subject of its commit; empty if it has none. */
+export function commitLine({ commit }: Release): string {
+  return commit ? `${commit.id.slice(0, 8)}${commit.modified ? '+changes' : ''} ${commit.subject}` : '';
+}
+
 /** Whether something may be left to undo; the dry run decides. An undo can have left out jobs. */
 export function offersUndo({ undoing, undone_by, jobs }: Release): boolean {
   const isInUse = jobs.some(({ state }) => ['up', 'deploying', 'failed'].includes(state));

@@ -1544,6 +1544,18 @@ export interface components {
          */
         CheckRowKind: "health" | "readiness";
         /**
+         * @description The Git commit that was checked out when a release was submitted, or an image was built. The
+         *     client states it, and the cluster does not verify it.
+         */
+        CheckoutCommit: {
+            /** @description The commit's full ID. */
+            id: string;
+            /** @description Whether the checkout also had changes that were not committed. */
+            modified?: boolean;
+            /** @description The first line of the commit's message. */
+            subject?: string;
+        };
+        /**
          * @description A response with the checksum of the cluster's state as one server stores it. Comparing checksums
          *     shows whether the servers have the same state.
          */
@@ -2758,13 +2770,32 @@ export interface components {
             name: string;
         };
         /**
-         * @description What a client needs to know before it builds a container image and
-         *     [pushes](/ui/manual/terms#words) the image to a project, such as the platforms to build for.
+         * @description What a client needs to know before it translates a Compose file for a project, builds its images
+         *     and [pushes](/ui/manual/terms#words) them.
          */
         ImageTargets: {
+            /**
+             * @description Whether a new application can be spread, since all nodes with a container engine take part in
+             *     cluster networks. False for `orch dev`.
+             */
+            can_spread?: boolean;
+            /** @description For those of the names whose image `orch run` has built: the commit from which it was built. */
+            commits?: {
+                [key: string]: components["schemas"]["CheckoutCommit"];
+            };
+            /**
+             * @description For each job of the project, the names of its images that are not pushed, and that a node has
+             *     found.
+             */
+            in_use?: {
+                [key: string]: string[];
+            };
             /** @description Whether the server is the local development cluster that `orch dev` starts. */
             is_dev: boolean;
-            /** @description The names of the images that were pushed to the project, with their tags. */
+            /**
+             * @description The names of the images that were pushed to the project and have not expired, with their
+             *     tags. Empty for a caller that may not submit jobs.
+             */
             names: string[];
             /**
              * @description The platforms of the cluster's nodes, for example `linux/amd64`. Only nodes with a container
@@ -2776,6 +2807,12 @@ export interface components {
              *     set if there is no such obstacle.
              */
             refusal?: string | null;
+            /** @description Whether the project's Compose services send their files. Absent if none has relative paths. */
+            sends_files?: boolean | null;
+            /** @description Whether the project's Compose services are on cluster networks. Absent if it has none. */
+            spread?: boolean | null;
+            /** @description The directories below which at least one node allows host paths. */
+            volume_roots?: string[];
         };
         /**
          * @description A row in the list of the container images that were [pushed](/ui/manual/terms#words) to a
@@ -3131,6 +3168,17 @@ export interface components {
             /** @description Problems that don't change the outcome. */
             warnings?: string[];
         };
+        /** @description The [release](/ui/manual/terms#words) of a job, in the job's status. */
+        JobRelease: {
+            commit?: components["schemas"]["CheckoutCommit"] | null;
+            /** @description Both in one line, with what differs from them: an image of another commit, or a later change. */
+            message: string;
+            /**
+             * Format: int64
+             * @description The release's number in its project.
+             */
+            number: number;
+        };
         /** @description The summary of a job, as the list of jobs returns it. */
         JobRow: {
             /** @description The time of the last change by a user. */
@@ -3296,6 +3344,7 @@ export interface components {
              *     allocations have ended.
              */
             purged: boolean;
+            release?: components["schemas"]["JobRelease"] | null;
             /**
              * @description The jobs that orch restarts after each update of this job, because their `depends_on` names
              *     this job with `restart: true`. Only jobs of the same project are listed.
@@ -5703,6 +5752,7 @@ export interface components {
                 atomic: boolean;
                 /** @description The caller that submitted the release. */
                 by: string;
+                commit?: components["schemas"]["CheckoutCommit"] | null;
                 /**
                  * Format: int64
                  * @description The number of the release's jobs that this response omits, because the caller may not read
@@ -5715,8 +5765,20 @@ export interface components {
                  *     successfully at the time.
                  */
                 jobs: components["schemas"]["ReleaseJobRow"][];
+                /** @description Whether this is the last successful release of its application, and that still runs. */
+                live?: boolean;
+                /**
+                 * @description All jobs of its application that the caller may read, also the unchanged ones. Empty for a
+                 *     release from before 0.6.0.
+                 */
+                members?: components["schemas"]["ReleaseMemberRow"][];
                 /** @description The reason why the release is in its current state, in one line. It may be empty. */
                 message: string;
+                /**
+                 * @description Why the cluster does not undo it by itself, as a clause after "because". Absent if it does,
+                 *     or if the submission has asked it not to.
+                 */
+                no_undo?: string | null;
                 /**
                  * Format: int64
                  * @description The release's number in its project.
@@ -5724,8 +5786,15 @@ export interface components {
                 number: number;
                 /** @description The owning project. */
                 project: string;
+                /** @description If it is an undo: what stays of the undone release, such as a schema; a sentence each. */
+                remains?: string[];
                 /** @description The jobs that the release was asked to stop. */
                 removals: components["schemas"]["RemovalRow"][];
+                /**
+                 * Format: int64
+                 * @description The number of the release to which it returns, if it is an undo with `to`.
+                 */
+                returns_to?: number | null;
                 /**
                  * @description The release's state. A release in progress is `deploying` or `blocked`. `blocked` means that
                  *     one of the release's jobs has failed or waits for an operator. An ended release is
@@ -8231,6 +8300,16 @@ export interface components {
             /** @description The variables of a Compose file, as the text of a `.env` file. */
             variables?: string | null;
         };
+        /** @description An image of a job of a [release](/ui/manual/terms#words), in a response. */
+        ReleaseImage: {
+            commit?: components["schemas"]["CheckoutCommit"] | null;
+            /** @description The short form of the digest or ID to which the name is pinned; absent until it is. */
+            id?: string | null;
+            /** @description The name in the job's file. */
+            name: string;
+            /** @description Whether the release has not built it, and it is of another commit than the release. */
+            other_commit?: boolean;
+        };
         /** @description One job of a [release](/ui/manual/terms#words), in a response. */
         ReleaseJobRow: {
             /**
@@ -8287,6 +8366,20 @@ export interface components {
          * @enum {string}
          */
         ReleaseJobState: "up" | "deploying" | "failed" | "reverted" | "stopped" | "redefined";
+        /** @description A job of the application of a [release](/ui/manual/terms#words), in a response. */
+        ReleaseMemberRow: {
+            /** @description Whether the job still has the definition of that version, and is not stopped. */
+            current: boolean;
+            /** @description The images of that version; empty if it is no longer kept. */
+            images: components["schemas"]["ReleaseImage"][];
+            /** @description The job's name in the release's project. */
+            job: string;
+            /**
+             * Format: int64
+             * @description The job's version in this release.
+             */
+            version: number;
+        };
         /**
          * @description The response to a request to plan a release. It shows what would change if the request's jobs
          *     were submitted together. Nothing is changed.
@@ -8316,9 +8409,11 @@ export interface components {
             accept_empty?: boolean;
             /**
              * @description Whether the cluster automatically undoes the whole [release](/ui/manual/terms#words) if one
-             *     of the release's jobs fails.
+             *     of the release's jobs fails. If absent, it does wherever an undo is possible. If true, a
+             *     release that can't be undone is refused.
              */
-            atomic?: boolean;
+            atomic?: boolean | null;
+            commit?: components["schemas"]["CheckoutCommit"] | null;
             /** @description The job files; at least one. */
             files: components["schemas"]["ReleaseFile"][];
             /**
@@ -8377,6 +8472,7 @@ export interface components {
             atomic: boolean;
             /** @description The caller that submitted the release. */
             by: string;
+            commit?: components["schemas"]["CheckoutCommit"] | null;
             /**
              * Format: int64
              * @description The number of the release's jobs that this response omits, because the caller may not read
@@ -8389,8 +8485,20 @@ export interface components {
              *     successfully at the time.
              */
             jobs: components["schemas"]["ReleaseJobRow"][];
+            /** @description Whether this is the last successful release of its application, and that still runs. */
+            live?: boolean;
+            /**
+             * @description All jobs of its application that the caller may read, also the unchanged ones. Empty for a
+             *     release from before 0.6.0.
+             */
+            members?: components["schemas"]["ReleaseMemberRow"][];
             /** @description The reason why the release is in its current state, in one line. It may be empty. */
             message: string;
+            /**
+             * @description Why the cluster does not undo it by itself, as a clause after "because". Absent if it does,
+             *     or if the submission has asked it not to.
+             */
+            no_undo?: string | null;
             /**
              * Format: int64
              * @description The release's number in its project.
@@ -8398,8 +8506,15 @@ export interface components {
             number: number;
             /** @description The owning project. */
             project: string;
+            /** @description If it is an undo: what stays of the undone release, such as a schema; a sentence each. */
+            remains?: string[];
             /** @description The jobs that the release was asked to stop. */
             removals: components["schemas"]["RemovalRow"][];
+            /**
+             * Format: int64
+             * @description The number of the release to which it returns, if it is an undo with `to`.
+             */
+            returns_to?: number | null;
             /**
              * @description The release's state. A release in progress is `deploying` or `blocked`. `blocked` means that
              *     one of the release's jobs has failed or waits for an operator. An ended release is
@@ -10523,7 +10638,7 @@ export interface components {
             unchanged: string[];
             /**
              * Format: int64
-             * @description The number of the release that is undone.
+             * @description The number of the release that is undone; with `to`, that of the application's newest one.
              */
             undoes: number;
             /** @description Warnings, for example about a secret that has changed since the undone release. */
@@ -10549,6 +10664,11 @@ export interface components {
              * @default []
              */
             except: string[];
+            /**
+             * @description Whether to return to the release, by undoing all that has happened to its application since.
+             * @default false
+             */
+            to: boolean;
         };
         /**
          * @description A job that returns to an earlier version, in the response to a request to undo a

@@ -2,7 +2,7 @@
 <script lang="ts">
   import { get } from '../lib/api';
   import { now } from '../lib/now.svelte';
-  import { type Release, changes, offersUndo, undo, undoNote } from '../lib/releases';
+  import { type Release, changes, commitLine, offersUndo, undo, undoNote } from '../lib/releases';
   import { Resource } from '../lib/rest.svelte';
   import { age, localTimes } from '../lib/words';
   import ActionButton from './ActionButton.svelte';
@@ -44,13 +44,18 @@
           {#snippet cells(row: Release)}
             <td>
               {row.number}
-              {#if row.undoes}<span class="quiet">undoes {row.undoes}</span>{/if}
+              {#if row.live}<strong>live</strong>{/if}
+              {#if row.returns_to}
+                <span class="quiet">returns to {row.returns_to}</span>
+              {:else if row.undoes}
+                <span class="quiet">undoes {row.undoes}</span>
+              {/if}
               {#if row.undone_by}<span class="quiet">{undoNote(row)}</span>{/if}
             </td>
             <td><State word={row.state} /></td>
             <td class="wide jobs">{changes(row)}</td>
             <td class="wide">{age(now.ms, row.at)} ago{row.by && ` by ${row.by}`}</td>
-            <td class="wide rest quiet">{localTimes(row.message)}</td>
+            <td class="wide rest quiet">{localTimes(row.message) || commitLine(row)}</td>
             <td class="number">
               {#if offersUndo(row)}<ActionButton action={undo(row)} text="Undo" />{/if}
             </td>

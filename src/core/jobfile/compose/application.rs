@@ -6,13 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::keys::{self, ServiceNotes, check};
 use super::load::merge::as_map;
 use super::load::{defaults, normalize_path, texts};
-use super::send::{DirectoryVolumes, base_name};
+use super::send::{DirectoryVolumes, base_name, needs_sending};
 use super::service::links::{self, Links};
 use super::service::{self, command};
-use super::storage::{is_repository, list_files};
+use super::storage::{check_sent_size, is_repository, list_files};
 use super::{
-    Application, Build, ComposeOptions, SecretValue, differences, extension, network,
-    normalize_name, pasted, selection,
+    Application, Build, ComposeOptions, SecretValue, UnbuiltImage, differences, extension, network,
+    normalize_name, pasted, selection, spread,
 };
 use crate::jobs::job;
 use crate::limits::JOB_FILE_DOCUMENTS_MAX;
@@ -47,15 +47,14 @@ pub(super) struct ComposeModel<'w> {
     home: String,
     /// The files of variables that were filled in, and those of secrets before any override.
     env_files: BTreeSet<String>,
-    /// See [`ComposeOptions::variable_files`].
-    variable_files: &'w BTreeMap<Vec<u8>, String>,
     /// The paths of the files of secrets and variables, by their contents.
     secret_contents: OnceCell<BTreeMap<Vec<u8>, String>>,
     /// The values of the secrets that services have named so far.
     pub(super) secrets: RefCell<BTreeMap<SecretName, SecretValue>>,
-    /// The builds of the services so far; none if nothing is to be built.
-    pub(super) builds: Option<RefCell<Vec<Build>>>,
-    pub(super) unbuilt: RefCell<Vec<String>>,
+    pub(super) choice: &'w ComposeOptions,
+    /// The builds of the services so far, each after those that it needs.
+    pub(super) builds: RefCell<Vec<Build>>,
+    pub(super) unbuilt: RefCell<Vec<UnbuiltImage>>,
 }
 
 impl<'w> ComposeModel<'w> {
@@ -140,7 +139,7 @@ impl<'w> ComposeModel<'w> {
             report.loader.as_ref()?.bytes(&path).ok()?
         };
         let found = paths.into_iter().filter_map(|path| Some((read(&path)?, path)));
-        found.chain(self.variable_files.clone()).collect()
+        found.chain(self.choice.variable_files.clone()).collect()
     }
 
     pub(super) fn service(&self, name: &str) -> Option<&'w Node> {
@@ -240,13 +239,18 @@ pub(super) fn application(
     let flags = extension::top_flags(&fields, report);
     extension::refuse_misplaced(tree, &mut Vec::new(), report);
     env_files.insert(".env".to_owned());
+    let cluster = choice.cluster.as_ref();
+    let is_spread = choice.spread.or(flags.spread).or_else(|| {
+        let facts = cluster?;
+        Some(facts.is_spread.unwrap_or(facts.can_spread && spread::is_possible(all, networks)))
+    });
     let mut model = ComposeModel {
         tree,
         compose_project,
         shared_project,
         active: active.iter().map(|entry| entry.key.as_str()).collect(),
         completed: active.iter().flat_map(|entry| awaited_completions(entry)).collect(),
-        spread: flags.spread || choice.spread,
+        spread: is_spread == Some(true),
         directory_volumes: None,
         groups: BTreeMap::new(),
         links: links::read(&active, &mut notes, report),
@@ -254,13 +258,17 @@ pub(super) fn application(
         directory,
         home,
         env_files,
-        variable_files: &choice.variable_files,
+        choice,
         secret_contents: OnceCell::new(),
         secrets: RefCell::default(),
-        builds: choice.build.then(RefCell::default),
+        builds: RefCell::default(),
         unbuilt: RefCell::default(),
     };
-    if choice.send_files.unwrap_or(flags.send_files) {
+    let sends_files = choice.send_files.or(flags.send_files.then_some(true)).or_else(|| {
+        let facts = cluster?;
+        facts.sends_files.or_else(|| Some(needs_sending(&model, all, &facts.volume_roots, report)))
+    });
+    if sends_files == Some(true) {
         model.directory_volumes = Some(DirectoryVolumes::find(&model, all, report));
     }
     model.groups = network::groups(&model, &active, &mut notes);
@@ -293,6 +301,7 @@ pub(super) fn application(
     }
     report_port_conflicts(&model, &active, &jobs, report);
     report_overwritten_secrets(&model, report);
+    check_sent_size(tree.at, report);
     if active.is_empty() && report.is_empty() {
         report.add(tree.at, "services", "no service is active; add one, or --profile");
     }
@@ -303,7 +312,7 @@ pub(super) fn application(
     let reordered_networks = reordered_networks.collect();
     let names = names.into_keys().collect();
     let secrets = model.secrets.into_inner();
-    let builds = model.builds.unwrap_or_default().into_inner();
+    let builds = model.builds.into_inner();
     Some(Application {
         project,
         own_project: super::OwnProject::default(),

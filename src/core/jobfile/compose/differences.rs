@@ -16,7 +16,7 @@ fn restart(service: &Entry, job: &JobSpec) -> Option<String> {
     let policy = service.value.get("deploy").and_then(|deploy| deploy.get("restart_policy"));
     let is_set = |node: &Node| !matches!(node.value, Value::Null) && node.as_str() != Some("");
     let is_stated = policy.is_some_and(is_set) || service.value.get("restart").is_some_and(is_set);
-    if is_stated || matches!(job.kind, JobKind::Batch { .. }) {
+    if is_stated || !job.is_long_running() {
         return None;
     }
     let text = "a service without restart is started again if it fails, unlike in Compose; avoid \

@@ -10,7 +10,7 @@ use crate::syntax::tree::{Entry, Node, Value};
 
 /// Keys of a job file that a service takes. Most others have a key in Compose, from which names,
 /// groups and the job's type follow.
-const KEYS: [&str; 23] = [
+const KEYS: [&str; 26] = [
     "expose",
     "autoscale",
     "update",
@@ -34,13 +34,16 @@ const KEYS: [&str; 23] = [
     "replicas_owner",
     "timeout",
     "retries",
+    "trigger",
+    "retry_delay",
+    "on_failure",
 ];
 
 /// The flags at the top of a file.
 #[derive(Default)]
 pub(super) struct TopFlags {
-    pub(super) spread: bool,
-    pub(super) atomic: bool,
+    pub(super) spread: Option<bool>,
+    pub(super) atomic: Option<bool>,
     pub(super) send_files: bool,
 }
 
@@ -61,7 +64,7 @@ pub(super) fn top_flags(top: &Fields<'_>, report: &mut Diagnostics) -> TopFlags 
     }
     let mut is_set = |key: &str| {
         let item = extension.node.get(key).map(|node| Item { node, path: format!("x-orch.{key}") });
-        item.and_then(|item| item.boolean(report)).unwrap_or(false)
+        item.and_then(|item| item.boolean(report))
     };
     TopFlags { spread: is_set("spread"), atomic: is_set("atomic"), send_files }
 }

@@ -90,7 +90,7 @@ const SERVICE_WITHOUT_OPTIONS: &[ComposeKey] = &[
     same("mem_reservation", "a soft limit, and reserved on the node"),
     same("deploy", "see below"),
     same("extends", ""),
-    same("build", "with orch run --build"),
+    same("build", "the first time, and then with orch run --build"),
     none(
         "container_name",
         "containers are named after their job and replica; the name is an alias",
@@ -163,12 +163,13 @@ pub const TOP: &[ComposeKey] = &[
     same("secrets", "file, environment: orch run stores them; external: orch secret put does"),
     same("configs", "file, environment, content"),
     same("include", ""),
-    same("x-orch", "spread: true, atomic: true and files: send, as the flags of orch run"),
+    same("x-orch", "spread, atomic and files: send, as the flags of orch run"),
     none("version", "Compose ignores it too"),
     refused("models", "run the model as a service, and set its address under environment"),
 ];
 
-const BUILDER: &str = "build the image with docker compose build, and leave out --build";
+const BUILDER: &str =
+    "build the image yourself, send it with orch image push, and leave out --build";
 
 /// Keys of `build`.
 pub(super) const BUILD: &[ComposeKey] = &[
@@ -187,16 +188,16 @@ pub(super) const BUILD: &[ComposeKey] = &[
     same("shm_size", ""),
     same("ulimits", ""),
     same("platforms", ""),
-    refused("additional_contexts", BUILDER),
-    refused("cache_to", BUILDER),
+    same("additional_contexts", ""),
+    same("cache_to", ""),
     refused("entitlements", BUILDER),
     refused("isolation", BUILDER),
     refused("no_cache_filter", BUILDER),
     refused("privileged", BUILDER),
     refused("provenance", BUILDER),
     refused("sbom", BUILDER),
-    refused("secrets", BUILDER),
-    refused("ssh", BUILDER),
+    same("secrets", ""),
+    same("ssh", ""),
 ];
 
 /// Keys of a network, next to `services`.

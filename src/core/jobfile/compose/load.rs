@@ -627,6 +627,13 @@ fn relocate_service(service: &mut Node, directory: &str) {
                 {
                     prefix(context, directory);
                 }
+                for key in ["additional_contexts", "ssh"] {
+                    for one in entry.value.get_mut(key).into_iter().flat_map(Node::entries_mut) {
+                        if one.value.as_str().is_some_and(build::is_path) {
+                            prefix(&mut one.value, directory);
+                        }
+                    }
+                }
             }
             "volumes" => {
                 let Value::List(items) = &mut entry.value.value else { continue };

@@ -28,9 +28,9 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use build::Build;
+pub use build::{Build, UnbuiltImage};
 pub use files::{DEFAULT_NAMES, OVERRIDES, dot_env, is_compose};
-pub use options::ComposeOptions;
+pub use options::{ClusterFacts, ComposeOptions};
 pub use project::normalize_name;
 pub use secret_value::SecretValue;
 
@@ -40,6 +40,7 @@ use crate::model::name::{JobName, ProjectName};
 use crate::model::values::problem::Problem;
 use crate::syntax::reader::Diagnostics;
 use crate::syntax::tree::Position;
+use crate::variables::budget::ExpansionBudget;
 use crate::variables::loader::{DotEnvLoader, FileLoader};
 
 /// A file with its name in messages.
@@ -71,10 +72,10 @@ pub struct Application {
     pub secrets: BTreeMap<SecretName, SecretValue>,
     /// The images to build first.
     pub builds: Vec<Build>,
-    /// The images that only a build provides, if none is asked for.
-    pub unbuilt: Vec<String>,
-    /// Whether the failure of one service undoes the others: `x-orch: { atomic: true }`.
-    pub atomic: bool,
+    /// The images of the other services with `build`.
+    pub unbuilt: Vec<UnbuiltImage>,
+    /// Whether the failure of one service undoes the others, if `x-orch.atomic` says.
+    pub atomic: Option<bool>,
 }
 
 /// The project of the files themselves.
@@ -92,6 +93,17 @@ pub struct ComposeError {
     pub problems: Vec<Problem>,
     /// All files that were read.
     pub files: Vec<ComposeFile>,
+}
+
+/// The project that [`read`] will give the application; none if that will be a problem.
+pub fn project_of(
+    given: &[ComposeFile],
+    file_loader: Box<dyn FileLoader>,
+    choice: &ComposeOptions,
+) -> Option<ProjectName> {
+    let budget = ExpansionBudget::default();
+    let (loader, _) = DotEnvLoader::read(file_loader, &choice.variables, &mut Vec::new(), &budget);
+    normalize_name(&project::name(given, choice, &loader, &budget)).parse().ok()
 }
 
 /// Reads the files of an application, merged in their order, on the machine where they are.

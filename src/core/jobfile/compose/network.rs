@@ -318,7 +318,7 @@ fn settings(
         }
     }
     if is_spread {
-        return spread::check_network(&fields, notes, report);
+        return spread::check_network(declared, &fields, notes, report);
     }
     network.copy("name", fields.get("name").filter(|name| !is_empty(name)));
     network.copy("internal", fields.get("internal"));

@@ -7,9 +7,9 @@ use std::rc::Rc;
 
 use super::load::normalize_path;
 use super::network::is_external;
-use super::{Application, ComposeFile, ComposeOptions, selection};
+use super::{Application, ClusterFacts, ComposeFile, ComposeOptions, selection};
 use crate::limits::JOB_FILE_PROBLEMS_MAX;
-use crate::model::name::JobId;
+use crate::model::name::{JobId, ProjectName};
 use crate::model::values::problem::Problem;
 use crate::syntax::reader::Diagnostics;
 use crate::syntax::tree::{Node, Value};
@@ -19,6 +19,7 @@ use crate::variables::missing::MissingValues;
 const RELATIVE: &str = "is a relative path, but a server does not have your directory; use a named \
                         volume, configs with content, or orch run";
 
+#[derive(Clone)]
 struct PastedLoader {
     dot_env: Option<String>,
     warnings: Rc<RefCell<Vec<String>>>,
@@ -70,12 +71,20 @@ pub struct PastedFile {
 ///
 /// # Errors
 /// All problems.
-pub fn read(file: ComposeFile, dot_env: Option<String>) -> Result<PastedFile, Vec<Problem>> {
+pub fn read(
+    file: ComposeFile,
+    dot_env: Option<String>,
+    facts_of: impl FnOnce(ProjectName) -> Option<ClusterFacts>,
+) -> Result<PastedFile, Vec<Problem>> {
     let warnings = Rc::new(RefCell::new(Vec::new()));
     let missing = Rc::default();
     let loader =
         PastedLoader { dot_env, warnings: Rc::clone(&warnings), missing: Rc::clone(&missing) };
-    let found = super::read(vec![file], Box::new(loader), &ComposeOptions::default());
+    let files = vec![file];
+    let project = super::project_of(&files, Box::new(loader.clone()), &ComposeOptions::default());
+    let choice =
+        ComposeOptions { cluster: project.and_then(facts_of), ..ComposeOptions::default() };
+    let found = super::read(files, Box::new(loader), &choice);
     let mut application = found.map_err(|error| error.problems)?;
     application.notes.truncate(JOB_FILE_PROBLEMS_MAX);
     application.notes = [warnings.take(), application.notes].concat();
@@ -96,7 +105,7 @@ pub(super) fn check(
     for service in selection::active(section("services"), choice, report) {
         let field = |key: &str| format!("services.{}.{key}", service.key);
         if let Some(build) = service.value.get("build") {
-            let message = "a server builds no images; replace it by image, or use orch run --build";
+            let message = "a server builds no images; replace it by image, or use orch run";
             report.add(build.at, &field("build"), message);
         }
         if let Some(Value::List(mounts)) = service.value.get("volumes").map(|node| &node.value) {

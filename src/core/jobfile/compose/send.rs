@@ -5,6 +5,7 @@
 //! where the project has the data in another such volume, `control/admission/directories` keeps that.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use super::application::ComposeModel;
 use super::keys::ServiceNotes;
@@ -56,6 +57,20 @@ fn mounts(volumes: Option<&Node>) -> Vec<Mount> {
 /// Whether a service's `volumes` have a path.
 pub(super) fn has_paths(volumes: Option<&Node>) -> bool {
     mounts(volumes).iter().any(|mount| mount.source.starts_with(['/', '.', '~']))
+}
+
+/// Whether a service mounts a path of this machine that is below none of the `roots`.
+pub(super) fn needs_sending(
+    model: &ComposeModel<'_>,
+    services: &[Entry],
+    roots: &[String],
+    report: &Diagnostics,
+) -> bool {
+    let all = services.iter().flat_map(|service| mounts(service.value.get("volumes")));
+    all.filter(|mount| is_local(&mount.source, report)).any(|mount| {
+        let path = model.absolute(&mount.source);
+        !roots.iter().any(|root| Path::new(&path).starts_with(root))
+    })
 }
 
 /// Whether a path is one of the machine that reads the file. A source has no home directory.
@@ -170,13 +185,18 @@ impl LocalMount<'_> {
             return vec![self.named(volume, name, subpath)];
         }
         let target = volume.get("target").and_then(Node::as_str).unwrap_or_default().to_owned();
-        let listing = list_files(&absolute, report);
         if !is_read_only(&volume) {
-            self.send_writable(&listing, &target, config, notes, report);
+            self.send_writable(&list_files(&absolute, report), &target, config, notes, report);
             return Vec::new();
         }
         let mut inner = directories.inside(&absolute);
-        let mut files = match listing {
+        // The service's other mounts hide what this one has at their targets.
+        let others = mounts(service.fields.get("volumes").map(|item| item.node));
+        let hidden = others.iter().filter_map(|other| below(&other.target, &target));
+        let hidden: Vec<&str> = hidden.filter(|rest| !rest.is_empty()).collect();
+        let listing =
+            report.loader.as_ref().map(|loader| loader.list_visible_files(&absolute, &hidden));
+        let mut files = match listing.unwrap_or(FileListing::Missing) {
             FileListing::Files(files) => files,
             FileListing::Missing if !inner.is_empty() => Vec::new(),
             FileListing::Missing => {
@@ -190,10 +210,6 @@ impl LocalMount<'_> {
             }
         };
         let is_directory = files.iter().all(|(name, _)| !name.is_empty());
-        // The service's other mounts hide what this one has at their targets.
-        let others = mounts(service.fields.get("volumes").map(|item| item.node));
-        let hidden = others.iter().filter_map(|other| below(&other.target, &target));
-        let hidden: Vec<&str> = hidden.filter(|rest| !rest.is_empty()).collect();
         let is_visible = |rest: &str| hidden.iter().all(|outer| below(rest, outer).is_none());
         files.retain(|(name, _)| {
             is_visible(name) && inner.iter().all(|(_, rest)| below(name, rest).is_none())

@@ -220,6 +220,10 @@ fn depends_on(service: &ComposeService<'_>, job: &mut MapBuilder, report: &mut D
             }
             continue;
         }
+        if model.service(&entry.key).and_then(|it| it.get("x-orch")?.get("trigger")).is_some() {
+            let message = "has a trigger, and so is never up; remove it here";
+            report.add(entry.at, &format!("{}.{}", item.path, entry.key), message);
+        }
         let value = entry.value.clone();
         needed.entries.push(Entry { key: model.name_of(&entry.key), at: entry.at, value });
     }

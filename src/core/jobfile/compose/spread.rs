@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::application::ComposeModel;
 use super::keys::ServiceNotes;
+use super::network::is_external;
 use crate::syntax::reader::{Diagnostics, Fields, Item};
 use crate::syntax::tree::{Entry, Node, Value};
 
@@ -19,6 +20,8 @@ const SYSTEM_PATHS: [&str; 8] = [
     "/run/docker.sock",
     "/var/run/docker.sock",
 ];
+/// Keys of a network by which other containers of its node join it.
+const JOINED_FROM_OUTSIDE: [&str; 2] = ["name", "attachable"];
 /// Levels of a path in which a mounted parent is searched.
 const PARENT_LEVELS: usize = 32;
 
@@ -27,40 +30,63 @@ pub(super) fn refuse(item: &Item<'_>, why: &str, report: &mut Diagnostics) {
     item.invalid(report, format!("is not possible with spread: {why}; remove one of them"));
 }
 
+/// The keys of a declared network that a cluster network can't honour, each with the reason.
+fn refused_keys(network: &Node) -> Vec<(&'static str, &'static str)> {
+    let is_true = |key| network.get(key).and_then(Node::compose_boolean) == Some(true);
+    let entries = |key| network.get(key).map(Node::entries).unwrap_or_default().iter();
+    let is_default = |one: &Entry| one.key == "driver" && one.value.as_str() == Some("default");
+    let all = [
+        ("internal", is_true("internal"), "members of a cluster network can reach the outside"),
+        ("enable_ipv6", is_true("enable_ipv6"), "cluster networks have only IPv4"),
+        ("ipam", !entries("ipam").all(is_default), "addresses come from the cluster's range"),
+        // Cluster networks are always encrypted.
+        (
+            "driver_opts",
+            entries("driver_opts").any(|one| one.key != "encrypted"),
+            "the only option of cluster networks is encrypted",
+        ),
+    ];
+    all.into_iter().filter(|(_, is_set, _)| *is_set).map(|(key, _, why)| (key, why)).collect()
+}
+
 /// Checks the settings of a network that becomes a cluster network.
 pub(super) fn check_network(
+    declared: &Node,
     fields: &Fields<'_>,
     notes: &mut ServiceNotes,
     report: &mut Diagnostics,
 ) {
-    for (key, why) in [
-        ("internal", "members of a cluster network can reach the outside"),
-        ("enable_ipv6", "cluster networks have only IPv4"),
-    ] {
-        if let Some(item) = fields.get(key)
-            && item.boolean(report) == Some(true)
-        {
-            refuse(&item, why, report);
-        }
+    for (key, why) in refused_keys(declared) {
+        fields.get(key).iter().for_each(|item| refuse(item, why, report));
     }
-    let is_default = |one: &Entry| one.key == "driver" && one.value.as_str() == Some("default");
-    if let Some(item) = fields.get("ipam")
-        && !item.node.entries().iter().all(is_default)
-    {
-        refuse(&item, "addresses come from the cluster's range", report);
-    }
-    // Cluster networks are always encrypted.
-    if let Some(item) = fields.get("driver_opts")
-        && item.node.entries().iter().any(|one| one.key != "encrypted")
-    {
-        refuse(&item, "the only option of cluster networks is encrypted", report);
-    }
-    for key in ["name", "attachable"].into_iter().filter(|key| fields.get(key).is_some()) {
+    for key in JOINED_FROM_OUTSIDE.into_iter().filter(|key| fields.get(key).is_some()) {
         notes.add(
             "",
             format!("with spread, only the project's jobs can join a network, despite {key}"),
         );
     }
+}
+
+/// Whether an application works on cluster networks as it does on one node.
+pub(super) fn is_possible(services: &[Entry], networks: &[Entry]) -> bool {
+    let is_set = |node: &Node| match &node.value {
+        Value::Null => false,
+        Value::List(items) => items.iter().any(|item| item.as_str() != Some("")),
+        _ => node.as_str() != Some(""),
+    };
+    let needs_node = |service: &Node| {
+        let joined = service.get("networks").map(Node::entries).unwrap_or_default();
+        ["ports", "hostname", "dns"].iter().any(|key| service.get(key).is_some_and(is_set))
+            || service.get("network_mode").and_then(Node::as_str) == Some("host")
+            || joined.iter().any(|one| one.value.get("ipv4_address").is_some_and(is_set))
+    };
+    let is_of_node = |network: &Node| {
+        !is_external(network)
+            && (!refused_keys(network).is_empty()
+                || JOINED_FROM_OUTSIDE.iter().any(|key| network.get(key).is_some()))
+    };
+    !services.iter().any(|one| needs_node(&one.value))
+        && !networks.iter().any(|one| is_of_node(&one.value))
 }
 
 /// A named volume or an absolute path, as a service mounts it.

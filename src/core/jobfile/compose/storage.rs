@@ -11,11 +11,13 @@ use super::send::{self, LocalMount};
 use super::service::{ComposeService, MapBuilder};
 use super::{SecretValue, extension};
 use crate::keys as job_keys;
-use crate::limits::SECRET_BYTES_MAX;
+use crate::limits::{APPLICATION_FILES_BYTES_MAX, JOB_CONFIG_BYTES_MAX, SECRET_BYTES_MAX};
 use crate::model::configuration::secret::SecretName;
 use crate::syntax::reader::{Diagnostics, Fields, Item};
 use crate::syntax::tree::{Node, Position, Value};
 use crate::variables::loader::FileListing;
+
+const LARGE_FILES: &str = "put large files into the image or a named volume";
 
 /// The mount propagation modes.
 const PROPAGATION: [&str; 6] = ["private", "rprivate", "shared", "rshared", "slave", "rslave"];
@@ -241,8 +243,11 @@ pub(super) fn add_files<'f>(
             config.put(&format!("{}/.keep", below(target)), file.node());
             continue;
         }
-        let bytes = report.loader.as_ref().map_or(Ok(None), |loader| loader.bytes(&below(path)))?;
+        let source = below(path);
+        let bytes = report.loader.as_ref().map_or(Ok(None), |loader| loader.bytes(&source));
+        let bytes = bytes.map_err(|why| format!("{source}: {why}; {LARGE_FILES}"))?;
         let bytes = bytes.ok_or_else(|| format!("{name} is a link to nothing"))?;
+        count_sent(source, bytes.len(), report).map_err(|why| why.to_string())?;
         if report.spend(item.at(), &item.path, bytes.len()).is_none() {
             break;
         }
@@ -258,6 +263,38 @@ pub(super) fn add_files<'f>(
         config.put(&below(target), file.node());
     }
     Ok(read)
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("{path} has {size} bytes, and the maximum is {JOB_CONFIG_BYTES_MAX}; {LARGE_FILES}")]
+struct FileTooLarge {
+    path: String,
+    size: usize,
+}
+
+/// Counts a copy of a file that comes with a job.
+fn count_sent(path: String, size: usize, report: &mut Diagnostics) -> Result<(), FileTooLarge> {
+    if size > JOB_CONFIG_BYTES_MAX {
+        return Err(FileTooLarge { path, size });
+    }
+    *report.sent_files.entry(path).or_default() += size;
+    Ok(())
+}
+
+/// Reports more files than a release can have. A source submits its jobs one by one.
+pub(super) fn check_sent_size(at: Position, report: &mut Diagnostics) {
+    let total: usize = report.sent_files.values().sum();
+    let largest = report.sent_files.iter().max_by_key(|(_, bytes)| **bytes);
+    if let Some((path, bytes)) = largest
+        && total > APPLICATION_FILES_BYTES_MAX
+        && !is_repository(report)
+    {
+        let message = format!(
+            "their files have {total} bytes, counted for each service, and the maximum is \
+             {APPLICATION_FILES_BYTES_MAX}; {path} takes {bytes} of those; {LARGE_FILES}"
+        );
+        report.add(at, "services", message);
+    }
 }
 
 /// The absolute path of a mount.
@@ -403,6 +440,12 @@ pub(super) fn files(
             }
             if section == "configs" || is_committed {
                 let Some(bytes) = contents(model, &declared, report) else { continue };
+                let given = declared.node.get("file").and_then(Node::as_str);
+                let name = given.map_or_else(|| declared.path.clone(), |path| model.absolute(path));
+                if let Err(why) = count_sent(name, bytes.len(), report) {
+                    declared.invalid(report, why.to_string());
+                    continue;
+                }
                 write(&mut file, "content", item.at(), bytes);
                 config.put(&path, file.node());
             } else if let Some(name) = secret(model, &source, &declared, report) {

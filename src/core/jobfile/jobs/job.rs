@@ -88,7 +88,8 @@ pub(crate) fn read_item(
         };
         let workflow = Some(workflow::read(&fields, &around, report).into());
         let job = JobSpec::new(name, JobKind::Workflow, Vec::new());
-        return Some(JobSpec { project, priority, labels, placement, workflow, ..job });
+        let depends_on = depends_on.unwrap_or_default();
+        return Some(JobSpec { project, priority, labels, placement, workflow, depends_on, ..job });
     }
     let tasks = match tasks {
         Some(item) => named_tasks(&item, report),
@@ -186,7 +187,7 @@ fn check_keys(fields: &Fields<'_>, several: bool, report: &mut Diagnostics) {
 }
 
 /// Keys that a workflow can't have.
-const NOT_IN_WORKFLOWS: [&str; 12] = [
+const NOT_IN_WORKFLOWS: [&str; 11] = [
     "gang",
     "autoscale",
     "replicas",
@@ -196,7 +197,6 @@ const NOT_IN_WORKFLOWS: [&str; 12] = [
     "restart",
     "reschedule",
     "update",
-    "depends_on",
     "expose",
     "endpoint_mode",
 ];
@@ -226,6 +226,9 @@ fn is_workflow(fields: &Fields<'_>, report: &mut Diagnostics) -> bool {
     }
     for item in NOT_IN_WORKFLOWS.iter().filter_map(|key| fields.get(key)) {
         item.invalid(report, "is not possible in a job with steps or a trigger; remove it");
+    }
+    if let (Some(item), None) = (fields.get("depends_on"), fields.get("trigger")) {
+        item.invalid(report, "delays the starts of a schedule, and this job has none; remove it");
     }
     let idle = IDLE_IN_WORKFLOWS.into_iter().chain(steps.then_some("parallelism"));
     for item in idle.filter_map(|key| fields.get(key)) {

@@ -1,15 +1,15 @@
 //! Parses a file in any of the formats into its documents.
 
 use crate::Format;
-use crate::limits::JOB_FILE_BYTES_MAX;
+use crate::limits::{JOB_FILE_BYTES_MAX, RELEASE_BODY_BYTES_MAX};
 use crate::syntax::reader::Diagnostics;
 use crate::syntax::tree::{Node, Position, Value};
 use crate::syntax::{json, toml, yaml};
 
 pub(crate) fn documents(text: &str, format: Format, report: &mut Diagnostics) -> Vec<Node> {
-    if text.len() > JOB_FILE_BYTES_MAX {
-        let size = text.len();
-        let message = format!("the file has {size} bytes; the maximum is {JOB_FILE_BYTES_MAX}");
+    let max = if report.has_encoded_files { RELEASE_BODY_BYTES_MAX } else { JOB_FILE_BYTES_MAX };
+    if text.len() > max {
+        let message = format!("the file has {} bytes; the maximum is {max}", text.len());
         report.add(Position::START, "", message);
         return Vec::new();
     }

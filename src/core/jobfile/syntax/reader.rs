@@ -44,6 +44,10 @@ pub(crate) struct Diagnostics {
     /// follow from it.
     pub(crate) budget: ExpansionBudget,
     pub(crate) missing: MissingTracker,
+    /// Whether a client has written it, with the contents of the files that the user's own names.
+    pub(crate) has_encoded_files: bool,
+    /// Of a Compose application: the files that come with its jobs, each with the bytes of its copies.
+    pub(crate) sent_files: std::collections::BTreeMap<String, usize>,
     is_closed: bool,
     /// Indexes of the problems that a parser has reported.
     syntax_errors: Vec<usize>,

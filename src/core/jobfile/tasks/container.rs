@@ -194,15 +194,18 @@ fn validate_file(
     file: ConfigFile,
     report: &mut Diagnostics,
 ) -> Option<ConfigFile> {
-    if file.content.len() > JOB_CONFIG_BYTES_MAX {
-        let size = file.content.len();
+    let size = if file.base64 && file.content != crate::values::HIDDEN {
+        let Ok(bytes) = STANDARD.decode(&file.content) else {
+            item.invalid_as_written(report, "is not valid Base64");
+            return None;
+        };
+        bytes.len()
+    } else {
+        file.content.len()
+    };
+    if size > JOB_CONFIG_BYTES_MAX {
         let message = format!("has {size} bytes; the maximum is {JOB_CONFIG_BYTES_MAX}");
         item.invalid_as_written(report, message);
-        return None;
-    }
-    let is_hidden = file.content == crate::values::HIDDEN;
-    if file.base64 && !is_hidden && STANDARD.decode(&file.content).is_err() {
-        item.invalid_as_written(report, "is not valid Base64");
         return None;
     }
     Some(file)

@@ -57,6 +57,10 @@ pub trait FileLoader {
     fn list_files(&self, _path: &str) -> FileListing {
         FileListing::Unreadable("only orch run and sources can read files".to_owned())
     }
+    /// The same; it may leave out what is at or below the relative paths in `hidden`.
+    fn list_visible_files(&self, path: &str, _hidden: &[&str]) -> FileListing {
+        self.list_files(path)
+    }
 }
 
 /// The files at or below a path.
@@ -164,6 +168,10 @@ impl FileLoader for DotEnvLoader {
 
     fn list_files(&self, path: &str) -> FileListing {
         self.loader.list_files(path)
+    }
+
+    fn list_visible_files(&self, path: &str, hidden: &[&str]) -> FileListing {
+        self.loader.list_visible_files(path, hidden)
     }
 }
 

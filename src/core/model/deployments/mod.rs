@@ -1,6 +1,6 @@
 //! The types of deployments and releases.
 //!
-//! May use `values`.
+//! May use `values` and `images`.
 
 pub mod checks;
 pub mod deployment;

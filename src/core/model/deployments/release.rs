@@ -6,8 +6,10 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::images::pushed::PushedImage;
 use crate::name::{JobId, JobName, ProjectName};
 use crate::time::Timestamp;
+use crate::values::checkout::Checkout;
 
 /// The ID of a release. Each project counts its own.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -58,9 +60,107 @@ pub struct Release {
     /// Why it was not undone, although it is atomic and has failed; or why a deferred job has not
     /// returned.
     pub undo_refusal: Option<String>,
+    /// All jobs of the application, also the unchanged ones. This and what follows are empty below
+    /// format 6.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub members: BTreeMap<JobName, ReleaseMember>,
+    /// Of an undo: that of the release to which it returns.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub checkout: Option<Checkout>,
+    /// The names that it has pointed at images, in their normalized form.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub built: BTreeMap<String, PushedImage>,
+    /// Why it is not atomic, although its caller has left that to the cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub no_undo: Option<NoUndo>,
+    /// Of an undo: the release to which it returns, if its caller has named one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub returns_to: Option<u64>,
+    /// Of an undo: what stays of the undone release.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub remains: BTreeMap<JobName, Remainder>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ended_at: Option<Timestamp>,
+}
+
+/// A job of a release's application.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReleaseMember {
+    pub version: u64,
+    /// A batch job expires, and is not missed then.
+    pub is_batch: bool,
+}
+
+/// Why the cluster does not undo a failed release by itself.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum NoUndo {
+    FirstRelease,
+    SeveralProjects,
+    ChangedNetwork,
+    /// One of its jobs has `auto_revert: false`.
+    NoAutoRevert,
+    /// One of its deployments was aborted without a revert.
+    Aborted,
+}
+
+impl NoUndo {
+    /// As a clause after "because".
+    pub fn in_words(self) -> &'static str {
+        match self {
+            Self::FirstRelease => "no earlier release runs",
+            Self::SeveralProjects => "its jobs came with those of another project",
+            Self::ChangedNetwork => "it changes a network",
+            Self::NoAutoRevert => "one of its jobs has auto_revert: false",
+            Self::Aborted => "a deployment was aborted with --no-revert",
+        }
+    }
+}
+
+/// What an undo leaves of a job.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Remainder {
+    /// It is a migration, and has completed.
+    Schema,
+    /// It keeps its version, since its new image may have upgraded its data.
+    Image,
 }
 
 impl Release {
+    /// A release without jobs.
+    pub fn new(id: ReleaseId, at: Timestamp, by: &str) -> Self {
+        Self {
+            id,
+            at,
+            by: by.to_owned(),
+            atomic: false,
+            undoes: None,
+            jobs: BTreeMap::new(),
+            removes: BTreeMap::new(),
+            deferred: BTreeMap::new(),
+            deleted: BTreeMap::new(),
+            end: None,
+            ended_by: None,
+            undone_by: None,
+            undo_refusal: None,
+            members: BTreeMap::new(),
+            checkout: None,
+            built: BTreeMap::new(),
+            no_undo: None,
+            returns_to: None,
+            remains: BTreeMap::new(),
+            ended_at: None,
+        }
+    }
+
+    pub fn has_succeeded(&self) -> bool {
+        self.end == Some(ReleaseEnd::Succeeded)
+    }
+
+    /// Whether it returns jobs to earlier versions.
+    pub fn is_undo(&self) -> bool {
+        self.undoes.is_some() || self.returns_to.is_some()
+    }
+
     /// The names of its jobs, and of those that leave.
     pub fn names(&self) -> impl Iterator<Item = &JobName> {
         self.jobs.keys().chain(self.removes.keys())
@@ -103,6 +203,9 @@ pub struct ReleasedJob {
     pub before: Option<u64>,
     /// The `submitted_as` of the release's version.
     pub after: u64,
+    /// It is unchanged, and was failing already. The release does not fail because of it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub was_failing: bool,
 }
 
 /// A job that leaves with a release.

@@ -29,6 +29,9 @@ use crate::runs::workflow::{StepAction, WebhookTarget, Workflow};
 use crate::time::Millis;
 use crate::values::resources::{ResourceRequest, Resources};
 
+/// The `replicas_owner` of a Compose service whose file names no number: whatever scales it.
+pub const SCALE_OWNER: &str = "scale";
+
 /// The specification of a job, in one version.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobSpec {
@@ -271,6 +274,12 @@ impl JobSpec {
     /// The job's own tasks, and those of its steps.
     pub fn all_tasks(&self) -> impl Iterator<Item = &TaskSpec> {
         self.parts().flat_map(|part| &part.tasks)
+    }
+
+    /// The names of the images that a workflow's version can pin for its runs.
+    pub fn pinnable_images(&self) -> impl Iterator<Item = &str> {
+        let images = self.all_tasks().filter_map(TaskSpec::image);
+        images.filter(|(_, pull)| *pull != PullPolicy::Always).map(|(name, _)| name)
     }
 
     /// The named volumes of all tasks.

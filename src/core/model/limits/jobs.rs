@@ -94,6 +94,11 @@ pub const MAP_KEY_BYTES_MAX: usize = 256;
 pub const MAP_VALUE_BYTES_MAX: usize = 32 << 10;
 /// Bytes of a file whose contents come with the job.
 pub const JOB_CONFIG_BYTES_MAX: usize = 512 << 10;
+/// Bytes of the files that come with the services of a Compose application; a file counts once for
+/// each service that has it.
+pub const APPLICATION_FILES_BYTES_MAX: usize = 1 << 20;
+/// Bytes of a request for a release, a plan of one or a push, in which files are encoded as JSON.
+pub const RELEASE_BODY_BYTES_MAX: usize = 10 << 20;
 /// Devices, groups, name servers, hosts and similar options of a task, of each kind.
 pub const TASK_OPTION_ITEMS_MAX: usize = 64;
 /// Health checks, and readiness checks, of one task.
@@ -276,8 +281,14 @@ pub const CAPABILITY_NAME_BYTES_MAX: usize = 64;
 pub const JOB_VERSIONS_KEPT: usize = 20;
 /// Deployments kept of each job.
 pub const DEPLOYMENTS_KEPT_PER_JOB: usize = 10;
-/// Releases kept of each project, besides those that are open or the newest of a job.
+/// Releases kept of each project, besides those that are open, the newest of a job, or among the last
+/// successful ones.
 pub const RELEASES_KEPT: usize = 20;
+/// The last successful releases of a project whose versions and images are kept, for `orch release
+/// undo --to`.
+pub const RELEASES_RETURNABLE: usize = 10;
+/// Characters of a commit's subject that a release or a built image keeps.
+pub const COMMIT_SUBJECT_CHARS_MAX: usize = 200;
 /// Jobs that one release defines or removes.
 pub const RELEASE_JOBS_MAX: usize = 1024;
 /// Steps under `update.steps`.

@@ -4,6 +4,7 @@
 //! May use only what the package shares.
 
 pub mod address;
+pub mod checkout;
 pub mod expression;
 pub mod measured;
 pub mod pattern;

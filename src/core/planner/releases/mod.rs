@@ -1,12 +1,15 @@
 //! Proposes the end of releases, and the removals that can't wait for it.
 
 mod removals;
+mod schedules;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use self::removals::awaited_removal;
 pub use self::removals::due_removals;
 pub(super) use self::removals::unreplaced_predecessor;
+pub use self::schedules::holds_schedules;
+pub(super) use self::schedules::is_during_release;
 use super::Pass;
 use crate::model::deployments::release::{Release, RemovalCause};
 use crate::model::name::JobId;

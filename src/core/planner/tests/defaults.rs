@@ -125,8 +125,14 @@ fn web(content: &str) -> JobSpec {
 fn release<const N: usize>(specs: [JobSpec; N], removes: &[&str]) -> Command {
     let specs = specs.into_iter().map(Arc::new).collect();
     let removes = removes.iter().map(|name| id(name)).collect();
-    ReleaseChange::Submit(ReleaseSubmission { specs, removes, atomic: false, by: "ann".into() })
-        .into()
+    ReleaseChange::Submit(ReleaseSubmission {
+        specs,
+        removes,
+        atomic: false,
+        by: "ann".into(),
+        ..Default::default()
+    })
+    .into()
 }
 
 /// The content of each running allocation.

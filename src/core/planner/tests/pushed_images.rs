@@ -22,7 +22,7 @@ fn cluster() -> Cluster {
     cluster
 }
 
-fn push(cluster: &mut Cluster, name: &str, number: u8, architecture: &str) {
+pub(super) fn push(cluster: &mut Cluster, name: &str, number: u8, architecture: &str) {
     let project = ProjectName::default;
     let digest = BlobDigest([number; 32]);
     let platform = format!("linux/{architecture}");
@@ -30,7 +30,9 @@ fn push(cluster: &mut Cluster, name: &str, number: u8, architecture: &str) {
     cluster.apply(ImageChange::Reserve { project: project(), digest, bytes: 1 }.into());
     cluster.apply(ImageChange::Stored { project: project(), digest, bytes: 1 }.into());
     let images = vec![(digest, manifest)];
-    cluster.apply(ImageChange::Put { project: project(), name: name.into(), images }.into());
+    cluster.apply(
+        ImageChange::Put { project: project(), name: name.into(), images, checkout: None }.into(),
+    );
 }
 
 fn run(cluster: &mut Cluster, text: &str) {

@@ -1,14 +1,20 @@
 //! Scenarios of releases: their ends, their removals, their undo, and what overlaps with them.
 
+mod returns;
+mod schedules;
+mod undo_table;
+
 use super::*;
 use crate::model::deployments::release::{
     Release, ReleaseEnd, ReleaseId, RemovalCause, RemovalStatus,
 };
+use crate::model::images::image::ImageUpdate;
 use crate::model::jobs::dependency::{Dependency, DependencyCondition};
-use crate::model::jobs::job::{Device, VolumeMount, VolumeSource};
+use crate::model::jobs::job::{Device, TaskRuntime, VolumeMount, VolumeSource};
 use crate::model::projects::project::SettingsPatch;
 use crate::model::projects::quota::Measure;
 use crate::model::proxies::expose::{ExposeSpec, Mode};
+use crate::model::values::checkout::Checkout;
 use crate::planner::releases::due_removals;
 use crate::state::JobOutcome;
 use crate::state::deployments::releases::{ReleaseChange, ReleaseSubmission, UndoRefusal};
@@ -53,6 +59,12 @@ fn exposed(mut spec: JobSpec) -> JobSpec {
     spec
 }
 
+fn with_image(mut spec: JobSpec, image: &str) -> JobSpec {
+    let image = image.to_owned();
+    spec.tasks[0].runtime = TaskRuntime::Docker { image, pull: Default::default(), registry: None };
+    spec
+}
+
 fn with_port(mut spec: JobSpec) -> JobSpec {
     spec.tasks[0].ports[0].host = Some(8080);
     spec
@@ -73,8 +85,41 @@ impl Shop {
     fn submit(&mut self, specs: Vec<JobSpec>, removes: &[&str], atomic: bool) {
         let specs = specs.into_iter().map(Arc::new).collect();
         let removes = removes.iter().map(|name| id(name)).collect();
-        let submission = ReleaseSubmission { specs, removes, atomic, by: "ann".into() };
+        let submission =
+            ReleaseSubmission { specs, removes, atomic, by: "ann".into(), ..Default::default() };
         self.0.apply(ReleaseChange::Submit(submission).into());
+    }
+
+    /// As `orch run` submits jobs without a flag.
+    fn ship(&mut self, specs: Vec<JobSpec>, more: ReleaseSubmission) {
+        let specs = specs.into_iter().map(Arc::new).collect();
+        let submission = ReleaseSubmission { specs, undoes_by_default: true, ..more };
+        self.0.apply(ReleaseChange::Submit(submission).into());
+        self.settle();
+    }
+
+    fn deploy(&mut self, specs: Vec<JobSpec>) {
+        self.ship(specs, ReleaseSubmission::default());
+    }
+
+    /// As `orch run --build` does, for jobs with the image `app`.
+    fn build(&mut self, mut specs: Vec<JobSpec>, number: u8) {
+        super::pushed_images::push(&mut self.0, "app", number, "amd64");
+        let image = self.0.state.pushed_images().named(&Default::default(), "app").unwrap().clone();
+        for spec in &mut specs {
+            let pushed = vec![("app".to_owned(), image.clone())];
+            spec.image_update = Some(ImageUpdate { pushed, ..ImageUpdate::default() }.into());
+        }
+        let built = [(Default::default(), [("app:latest".to_owned(), image)].into())].into();
+        let checkout = Checkout::new(&format!("{number:040}"), "Add coupons", false).ok();
+        self.ship(specs, ReleaseSubmission { built, checkout, ..Default::default() });
+    }
+
+    fn live(&self) -> Vec<u64> {
+        let all = self.0.state.releases().all();
+        all.filter(|release| self.0.state.is_live(release))
+            .map(|release| release.id.number)
+            .collect()
     }
 
     fn run(&mut self, specs: Vec<JobSpec>, removes: &[&str]) {
@@ -96,7 +141,7 @@ impl Shop {
         for _ in 0..20 {
             let state = self.0.state.clone();
             self.0.step(|alloc| {
-                let spec = state.job(&alloc.job).unwrap().spec_of(alloc.version);
+                let spec = state.spec_of(alloc).unwrap();
                 match (spec.tasks[0].command[0].as_str(), spec.kind) {
                     ("crash", _) => AllocStatus::Failed,
                     ("slow", _) => AllocStatus::Starting,
@@ -216,7 +261,10 @@ fn no_undo_interrupts_a_migration() {
     shop.submit(vec![migration("slow"), app("worker", "crash")], &[], true);
     shop.settle();
     assert_eq!(shop.statuses(), ["succeeded", "blocked"]);
-    let preview = shop.0.state.preview_undo(&numbered_release(2), &BTreeSet::new());
+    let preview = shop
+        .0
+        .state
+        .preview_undo(&shop.0.state.undo_of(&numbered_release(2)).unwrap(), &BTreeSet::new());
     assert_eq!(preview, Err(UndoRefusal::Running(id("migrate"))));
     let run = shop.0.running("migrate")[0].clone();
     shop.0.report(&run, |report| report.status = AllocStatus::Complete);
@@ -384,7 +432,10 @@ fn the_releases_of_two_teams_are_independent() {
     assert_eq!(shop.statuses(), ["succeeded"; 4]);
 
     shop.0.submit(app("api", "d"));
-    let preview = shop.0.state.preview_undo(&numbered_release(3), &BTreeSet::new());
+    let preview = shop
+        .0
+        .state
+        .preview_undo(&shop.0.state.undo_of(&numbered_release(3)).unwrap(), &BTreeSet::new());
     assert_eq!(preview, Err(UndoRefusal::Redefined(id("api"))));
     assert_eq!(shop.statuses().len(), 4);
 }

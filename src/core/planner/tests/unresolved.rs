@@ -158,7 +158,8 @@ fn a_renamed_job_does_not_take_its_route_to_the_node() {
     cluster.fail_lookups_of("edge");
     let specs = vec![Arc::new(web("new", 1, &[EXPOSE, ON_NAMED]))];
     let removes = ["old".parse().unwrap()].into();
-    let release = ReleaseSubmission { specs, removes, atomic: false, by: "ann".into() };
+    let release =
+        ReleaseSubmission { specs, removes, atomic: false, by: "ann".into(), ..Default::default() };
     cluster.apply(ReleaseChange::Submit(release).into());
     assert_eq!(cluster.settled_places("old"), "n0 v1");
     assert_eq!(cluster.settled_places("new"), "");

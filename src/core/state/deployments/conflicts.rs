@@ -50,6 +50,17 @@ fn declares(job: &JobSpec, network: &SharedNetwork) -> bool {
     job.labels.contains_key(COMPOSE_SERVICE_LABEL) && network.external.is_none()
 }
 
+fn changed_setting(old: &SharedNetwork, new: &SharedNetwork) -> Option<&'static str> {
+    (new.cluster != old.cluster).then_some("scope").or(new.changed_setting(old))
+}
+
+/// Whether the next version of a job declares one of its networks with other settings.
+pub(super) fn changes_network(old: &JobSpec, new: &JobSpec) -> bool {
+    networks(new).filter(|(_, _, network)| declares(new, network)).any(|(name, _, new)| {
+        networks(old).any(|(known, _, old)| known == name && changed_setting(old, new).is_some())
+    })
+}
+
 impl State {
     /// The networks that `jobs` declare with other settings than the jobs that run in them. Those
     /// that are `ignored` count as stopped.
@@ -72,8 +83,7 @@ impl State {
             }
             for (name, _, old) in networks(stored.spec()) {
                 let Some(&(job, key, new)) = wanted.get(&name) else { continue };
-                let scope = (new.cluster != old.cluster).then_some("scope");
-                if let Some(setting) = scope.or(new.changed_setting(old))
+                if let Some(setting) = changed_setting(old, new)
                     && declares(stored.spec(), old)
                 {
                     changed.insert(name.clone(), (job.id(), key.clone(), setting));
@@ -95,7 +105,9 @@ impl State {
         jobs: &[&JobSpec],
         accepts_empty: bool,
     ) -> Option<ReturnConflict> {
-        if let Some(conflict) = self.network_conflicts(jobs, &|_| false).into_iter().next() {
+        let returning = BTreeSet::from_iter(jobs.iter().map(|job| job.id()));
+        let has_not_joined = |id: &JobId| returning.contains(id) && self.live_count(id) == 0;
+        if let Some(conflict) = self.network_conflicts(jobs, &has_not_joined).into_iter().next() {
             return Some(ReturnConflict::Network(conflict));
         }
         if accepts_empty {

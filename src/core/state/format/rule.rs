@@ -319,5 +319,8 @@ rules! {
         RevealedJobs,
         /// A release is not undone automatically onto an empty volume, or across a changed network.
         CheckedUndos,
+        /// A release records its whole application and its checkout, and can be undone by default or
+        /// returned to. Workflows with triggers run the live release's version, with its images.
+        WholeReleases,
     }
 }

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use super::ImagePins;
-use crate::model::images::image::ImageChoice;
+use crate::model::images::image::{Image, ImageChoice};
 use crate::model::jobs::allocation::Allocation;
 use crate::model::jobs::job::{JobSpec, TaskSpec};
-use crate::model::name::{NodeName, TaskName};
+use crate::model::name::{JobId, NodeName, TaskName};
 use crate::model::runs::run::RunId;
 use crate::model::values::small_map::SmallMap;
 use crate::state::format::Rule;
@@ -95,6 +95,9 @@ impl ApplyContext<'_> {
                 pinned.as_ref().is_none_or(|pinned| replaces && !pinned.is_same(&image.reference));
             if is_new && image.reference.is_valid() {
                 pins.set(name, &alloc.node, image);
+                if alloc.grant.attempt.is_some() {
+                    self.pin_for_later_runs((&alloc.job, alloc.version), &alloc.node, name, image);
+                }
                 (pinned, has_changed) = (Some(image.reference.clone()), true);
             }
             if is_wanted && matches!(choice, ImageChoice::Resolve(_)) {
@@ -104,6 +107,26 @@ impl ApplyContext<'_> {
         }
         if has_changed {
             self.put_pins(alloc, pins);
+        }
+    }
+
+    /// The first run of a release's job without steps pins a registry's image for its version.
+    fn pin_for_later_runs(
+        &mut self,
+        (id, version): (&JobId, u64),
+        node: &NodeName,
+        name: &str,
+        image: &Image,
+    ) {
+        let Ok(mut job) = self.require_job(id) else { return };
+        let Some(known) = job.version(version).cloned() else { return };
+        if image.reference.digest.is_some()
+            && self.state.runs_with_release(&known.spec, name)
+            && job.pins_of(version).is_none_or(|pins| pins.get(name).is_none())
+        {
+            self.work.add(cost::JOB);
+            job.images.entry(known.runs_as).or_default().set(name, node, image);
+            self.state.put_job(id.clone(), Arc::new(job));
         }
     }
 

@@ -5,6 +5,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
@@ -20,7 +21,9 @@ use crate::model::images::pushed::{BlobDigest, ImageManifest, PushedImage, check
 use crate::model::name::ProjectName;
 use crate::model::projects::quota::Measure;
 use crate::model::time::{Millis, Timestamp};
+use crate::model::values::checkout::Checkout;
 use crate::model::values::work::{self, WorkMeter};
+use crate::state::format::{FORMAT_MIN, Rule};
 use crate::state::machine::cost;
 use crate::state::machine::table::Change;
 use crate::state::{ApplyContext, Command, Rejected, RejectedCode, Reply, State};
@@ -40,7 +43,13 @@ pub enum ImageChange {
     /// Renews the time of last use of the blobs that exist.
     Touch { project: ProjectName, digests: Vec<BlobDigest> },
     /// Points a name at images; refused unless each config and layer is stored.
-    Put { project: ProjectName, name: String, images: Vec<(BlobDigest, ImageManifest)> },
+    Put {
+        project: ProjectName,
+        name: String,
+        images: Vec<(BlobDigest, ImageManifest)>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        checkout: Option<Arc<Checkout>>,
+    },
     /// Removes a name, and what only it has needed. Refused while that is in use; if only stopped
     /// jobs or earlier versions need it, without `force`.
     Remove { project: ProjectName, name: String, force: bool },
@@ -71,6 +80,13 @@ impl From<ImageChange> for Command {
 impl Change for ImageChange {
     fn name(&self) -> &'static str {
         "change_images"
+    }
+
+    fn format(&self) -> u32 {
+        match self {
+            Self::Put { checkout: Some(_), .. } => Rule::WholeReleases.format(),
+            _ => FORMAT_MIN,
+        }
     }
 
     fn base_work(&self, state: &State) -> u64 {
@@ -112,7 +128,9 @@ impl Change for ImageChange {
                 }
             }
             Self::Touch { digests, .. } => digests.iter().for_each(|digest| own.touch(digest, at)),
-            Self::Put { name, images, .. } => own.put(name, images, at)?,
+            Self::Put { name, images, checkout, .. } => {
+                own.put(name, images, checkout.as_ref(), at)?
+            }
             Self::Remove { name, force, .. } => {
                 let uses = state.image_uses(project, &context.work);
                 own.remove(project, name, *force, &uses, &context.work)?;
@@ -195,6 +213,7 @@ impl ProjectImages {
         &mut self,
         name: &str,
         images: &[(BlobDigest, ImageManifest)],
+        checkout: Option<&Arc<Checkout>>,
         at: Timestamp,
     ) -> Result<(), Rejected> {
         let invalid = |message: String| Rejected::new(RejectedCode::Invalid, message);
@@ -219,7 +238,13 @@ impl ProjectImages {
                 }
                 self.touch(digest, at);
             }
-            let row = StoredImage { manifest: manifest.clone(), name: name.clone(), pushed_at: at };
+            let checkout = checkout.or_else(|| self.images.get(config)?.checkout.as_ref()).cloned();
+            let row = StoredImage {
+                manifest: manifest.clone(),
+                name: name.clone(),
+                pushed_at: at,
+                checkout,
+            };
             self.images.insert(*config, row);
         }
         if self.images.len() > IMAGES_MAX.max(count) {

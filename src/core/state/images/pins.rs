@@ -48,6 +48,17 @@ impl ImagePin {
         }
     }
 
+    /// Whether it has no image that `earlier` lacks.
+    pub(crate) fn is_same(&self, earlier: &Self) -> bool {
+        let is_shared_same = match (self.shared(), earlier.shared()) {
+            (Some(own), Some(other)) => own.is_same(other),
+            (own, _) => own.is_none(),
+        };
+        self.pushed == earlier.pushed
+            && is_shared_same
+            && self.ids.iter().all(|id| earlier.ids.contains(id))
+    }
+
     /// The image from a registry.
     pub fn shared(&self) -> Option<&ImageRef> {
         self.shared.as_ref().map(|(image, _)| image)
@@ -111,10 +122,18 @@ impl ImagePins {
         }
     }
 
+    /// Takes the pin of a name from the pins of a version, unless it has one.
+    pub(crate) fn inherit(&mut self, name: &str, version: &Self) {
+        self.pull |= version.pull;
+        if let Some(pin) = version.get(name) {
+            self.names.entry(name.to_owned()).or_insert_with(|| pin.clone());
+        }
+    }
+
     /// Removes the pushed images whose names the tasks no longer have.
     pub(super) fn remove_unused_pushed(&mut self, spec: &JobSpec) {
         for (name, _) in self.clone().pushed() {
-            if spec.tasks.iter().filter_map(TaskSpec::image).all(|(own, _)| own != name) {
+            if spec.all_tasks().filter_map(TaskSpec::image).all(|(own, _)| own != name) {
                 self.names.remove(name);
             }
         }

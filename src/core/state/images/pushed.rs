@@ -1,7 +1,8 @@
 //! Pins pushed images, and says which nodes can run them.
 //!
-//! A version pins a pushed name when it is created, and a step at its first placement. No node is
-//! asked, and a node's own image of that name is ignored.
+//! A version pins a pushed name when it is created. That of a workflow pins only the names that its
+//! submission gives; a step pins the others at its first placement. No node is asked, and a node's
+//! own image of that name is ignored.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,6 +13,7 @@ use crate::model::jobs::job::{JobKind, JobSpec, TaskSpec};
 use crate::model::name::ProjectName;
 use crate::model::nodes::node::Node;
 use crate::replay::AgentFeature;
+use crate::state::format::Rule;
 use crate::state::{Job, JobChange, JobVersion, Rejected, RejectedCode, State};
 
 /// Pushed images by the name that a task has for them.
@@ -62,7 +64,7 @@ impl ImageNeeds {
 }
 
 fn has_name(spec: &JobSpec, name: &str) -> bool {
-    spec.tasks.iter().filter_map(TaskSpec::image).any(|(own, _)| own == name)
+    spec.all_tasks().filter_map(TaskSpec::image).any(|(own, _)| own == name)
 }
 
 impl Job {
@@ -106,6 +108,9 @@ impl State {
     /// The pushed images that a new version of these tasks would pin. One from which the job has
     /// gone back returns only if the update names it.
     pub fn pushed_for(&self, spec: &JobSpec, update: &ImageUpdate) -> PushedPins {
+        if spec.workflow.is_some() && self.has(Rule::WholeReleases) {
+            return self.pushed_for_workflow(spec, update);
+        }
         let pin = |(name, _): (&str, _)| {
             let exact = update.pushed.iter().find(|(own, _)| own == name);
             let image = match exact {
@@ -124,6 +129,16 @@ impl State {
             Some((name.to_owned(), image.clone()))
         };
         spec.tasks.iter().filter_map(TaskSpec::image).filter_map(pin).collect()
+    }
+
+    /// Those that the update names, or else the current version pins.
+    fn pushed_for_workflow(&self, spec: &JobSpec, update: &ImageUpdate) -> PushedPins {
+        let job = self.job(&spec.id()).filter(|job| !job.purged && job.spec().workflow.is_some());
+        let mut pushed = job.map(|job| job.pushed_of(job.current().version)).unwrap_or_default();
+        pushed.retain(|name, _| !(update.pull && names_registry(name)));
+        pushed.extend(update.pushed.iter().cloned());
+        pushed.retain(|name, _| spec.pinnable_images().any(|own| own == name));
+        pushed
     }
 
     /// The same for a version that is not submitted. A stopped job starts with the images that it

@@ -10,6 +10,7 @@ use crate::model::images::image::normalized;
 use crate::model::images::pushed::{BlobDigest, ImageManifest, PushedImage};
 use crate::model::name::ProjectName;
 use crate::model::time::{TimeShift, Timestamp};
+use crate::model::values::checkout::Checkout;
 use crate::state::State;
 use crate::state::machine::cost;
 use crate::state::machine::rejected::format_list;
@@ -34,6 +35,9 @@ pub struct StoredImage {
     /// The name under which it was last pushed.
     pub name: String,
     pub pushed_at: Timestamp,
+    /// The last checkout whose build has given it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub checkout: Option<Arc<Checkout>>,
 }
 
 /// What a pushed name stands for.
@@ -104,6 +108,21 @@ impl PushedImages {
     /// Whether a project has an image for each of its platforms.
     pub fn has(&self, project: &ProjectName, image: &PushedImage) -> bool {
         self.project(project).is_some_and(|own| own.has(image))
+    }
+
+    /// The last checkout whose build has given an image.
+    pub fn checkout_of(&self, project: &ProjectName, image: &PushedImage) -> Option<&Checkout> {
+        let own = self.project(project)?;
+        image.0.values().find_map(|config| own.images.get(config)?.checkout.as_deref())
+    }
+
+    /// Points a normalized name back at an earlier image, if the project has both.
+    pub(crate) fn move_name(&mut self, project: &ProjectName, name: &str, image: &PushedImage) {
+        if let Some(own) = self.0.get_mut(project).filter(|own| own.has(image))
+            && let Some(named) = Arc::make_mut(own).names.get_mut(name)
+        {
+            named.image = image.clone();
+        }
     }
 
     pub(super) fn put(&mut self, project: &ProjectName, own: ProjectImages) {

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use crate::model::configuration::PathSet;
 use crate::model::configuration::variable::Layer;
-use crate::model::jobs::job::{JobKind, JobSpec, TaskRuntime};
+use crate::model::jobs::job::{JobKind, JobSpec, SCALE_OWNER, TaskRuntime};
 use crate::model::projects::project::{ISOLATED_VOLUME, ProjectSettings};
 use crate::model::projects::quota::Measure;
 use crate::model::runs::workflow::{Step, Trigger, TriggerEvent};
@@ -168,7 +168,12 @@ impl State {
 
     /// A new job with the defaults of its project.
     pub(crate) fn with_defaults(&self, spec: &Arc<JobSpec>, origin: SpecOrigin) -> Arc<JobSpec> {
-        let mut spec = self.with_owned_replicas(spec);
+        // An earlier version has the number to which it was scaled, and the current one its file's.
+        let has_own_number = origin != SpecOrigin::New
+            && self.has(Rule::WholeReleases)
+            && spec.replicas_owner.as_deref() == Some(SCALE_OWNER)
+            && self.jobs.get(&spec.id()).is_some_and(|job| !job.replicas_owned());
+        let mut spec = if has_own_number { spec.clone() } else { self.with_owned_replicas(spec) };
         if origin != SpecOrigin::New {
             return spec;
         }

@@ -24,7 +24,7 @@ use crate::state::machine::apply::ApplyContext;
 use crate::state::machine::backlog::FollowUp;
 use crate::state::machine::cost;
 use crate::state::machine::event::RunEvent;
-use crate::state::{Job, Rejected, RejectedCode, Reply};
+use crate::state::{Job, JobVersion, Rejected, RejectedCode, Reply};
 
 /// The parameters of a new run.
 #[derive(Debug, Clone)]
@@ -83,8 +83,8 @@ impl ApplyContext<'_> {
         let Some(job) = self.state.jobs.get(id).cloned() else {
             return Err(Rejected::not_found("job", id));
         };
-        let is_workflow = job.spec().kind == JobKind::Workflow;
-        let workflow = if is_workflow { job.spec().workflow.clone() } else { None };
+        let JobVersion { version, spec, .. } = self.state.version_for_runs(&job, &self.work);
+        let workflow = if spec.kind == JobKind::Workflow { spec.workflow.clone() } else { None };
         let Some(workflow) = workflow else {
             let why =
                 format!("job {id} is no workflow, and has no runs to start: orch restart {id}");
@@ -101,7 +101,7 @@ impl ApplyContext<'_> {
             let why = format!("{id} was started by a chain of more than {RUN_DEPTH_MAX} runs");
             return refused(RejectedCode::Invalid, why);
         }
-        self.choose_commit(job.spec(), &mut order.trigger)?;
+        self.choose_commit(spec, &mut order.trigger)?;
         // Runs that the request starts itself are no more than there are triggers.
         let max = if !self.state.has(Rule::BoundedRuns) {
             Some(RUNS_STARTED_AT_ONCE_MAX)
@@ -144,6 +144,7 @@ impl ApplyContext<'_> {
         }
         let by = order.by.clone();
         let mut run = self.new_run(&job, workflow, RunRequest { inputs, ..order });
+        run.version = *version;
         run.group = self.group_of(&run)?;
         // A run that takes the place of others must not be refused because of them.
         let replaces = overlap == OverlapPolicy::Cancel && !earlier.is_empty();

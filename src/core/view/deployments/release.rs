@@ -4,20 +4,22 @@
 //! |---|---|---|---|
 //! | `POST /v1/releases` | `ProjectWrite` | [`ReleaseRequest`] | `SubmitReply` |
 //! | `POST /v1/plan/release`, the dry run | `ProjectRead` | [`ReleaseRequest`] | [`ReleasePlan`] |
-//! | `GET /v1/releases`, newest first | `ListJobs` | | a `Page` of [`ReleaseRow`] |
+//! | `GET /v1/releases`, newest first | [`ListReleases`] | | a `Page` of [`ReleaseRow`] |
 //! | `GET /v1/releases/{number}` | `ProjectRead` | | [`ReleaseRow`] |
 //! | `POST /v1/releases/{number}/undo` | `ProjectWrite` | [`UndoRequest`] | [`UndoReply`] |
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
+use crate::encoding::checkout::CheckoutCommit;
 use crate::encoding::open_enum::open_enum;
 use crate::encoding::time::Time;
 use crate::jobs::follow::Follow;
 use crate::jobs::job::BlockingJob;
 use crate::jobs::plan::JobPlan;
+use crate::query::ConsistencyChoice;
 
 /// The `reason_code` of a refusal that `accept_empty` overrides.
 pub const EMPTY_VOLUME: &str = "empty_volume";
@@ -36,9 +38,13 @@ pub struct ReleaseRequest {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub removes: Vec<String>,
     /// Whether the cluster automatically undoes the whole [release](/ui/manual/terms#words) if one
-    /// of the release's jobs fails.
-    #[serde(default)]
-    pub atomic: bool,
+    /// of the release's jobs fails. If absent, it does wherever an undo is possible. If true, a
+    /// release that can't be undone is refused.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub atomic: Option<bool>,
+    /// The commit from which the files and the `images` come.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commit: Option<CheckoutCommit>,
     /// Whether to check the container registries for newer images under the same names and tags. If
     /// a job's image has changed, the job's replicas are replaced.
     #[serde(default)]
@@ -64,6 +70,24 @@ pub struct ReleaseRequest {
     /// refused.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub images: BTreeMap<String, Vec<crate::images::ImagePush>>,
+}
+
+/// Parameters for listing [releases](/ui/manual/terms#words).
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(default)]
+pub struct ListReleases {
+    /// Only this project [default: all].
+    pub project: Option<String>,
+    /// The [consistency](/ui/manual/api#requests) of the read [default: linearizable].
+    pub consistency: ConsistencyChoice,
+    /// Maximum number of rows.
+    pub limit: Option<usize>,
+    /// The `next_cursor` of the previous page.
+    pub cursor: Option<String>,
+    /// Whether to list only the releases that are live.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub live: bool,
 }
 
 /// A job file of a release.
@@ -145,6 +169,26 @@ pub struct ReleaseRow {
     pub state: ReleaseState,
     /// The reason why the release is in its current state, in one line. It may be empty.
     pub message: String,
+    /// Whether this is the last successful release of its application, and that still runs.
+    #[serde(default)]
+    pub live: bool,
+    /// The commit from which it was submitted. An undo has that of the release to which it returns.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commit: Option<CheckoutCommit>,
+    /// All jobs of its application that the caller may read, also the unchanged ones. Empty for a
+    /// release from before 0.6.0.
+    #[serde(default)]
+    pub members: Vec<ReleaseMemberRow>,
+    /// Why the cluster does not undo it by itself, as a clause after "because". Absent if it does,
+    /// or if the submission has asked it not to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub no_undo: Option<String>,
+    /// The number of the release to which it returns, if it is an undo with `to`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub returns_to: Option<u64>,
+    /// If it is an undo: what stays of the undone release, such as a schema; a sentence each.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub remains: Vec<String>,
     /// Whether the cluster is about to undo this release automatically. That happens when a job of
     /// the release fails, if the release was submitted with the option `atomic`.
     pub undoing: bool,
@@ -186,6 +230,35 @@ open_enum! {
         Failed = "failed",
         Superseded = "superseded",
     }
+}
+
+/// A job of the application of a [release](/ui/manual/terms#words), in a response.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ReleaseMemberRow {
+    /// The job's name in the release's project.
+    pub job: String,
+    /// The job's version in this release.
+    pub version: u64,
+    /// Whether the job still has the definition of that version, and is not stopped.
+    pub current: bool,
+    /// The images of that version; empty if it is no longer kept.
+    pub images: Vec<ReleaseImage>,
+}
+
+/// An image of a job of a [release](/ui/manual/terms#words), in a response.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ReleaseImage {
+    /// The name in the job's file.
+    pub name: String,
+    /// The short form of the digest or ID to which the name is pinned; absent until it is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub id: Option<String>,
+    /// The commit from which `orch run` has last built it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commit: Option<CheckoutCommit>,
+    /// Whether the release has not built it, and it is of another commit than the release.
+    #[serde(default)]
+    pub other_commit: bool,
 }
 
 /// One job of a [release](/ui/manual/terms#words), in a response.
@@ -283,6 +356,9 @@ open_enum! {
 pub struct UndoRequest {
     /// The names of the jobs to leave out of the undo. These jobs stay unchanged.
     pub except: Vec<String>,
+    /// Whether to return to the release, by undoing all that has happened to its application since.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub to: bool,
     /// Whether to only return what would change.
     pub dry_run: bool,
     /// Accepts that a job starts without the data that it has now, for example on an empty volume.
@@ -296,7 +372,7 @@ pub struct UndoRequest {
 pub struct UndoReply {
     /// The owning project.
     pub project: String,
-    /// The number of the release that is undone.
+    /// The number of the release that is undone; with `to`, that of the application's newest one.
     pub undoes: u64,
     /// The number of the new release that carries out the undo; absent in a dry run.
     #[serde(default, skip_serializing_if = "Option::is_none")]

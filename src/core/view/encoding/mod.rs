@@ -3,6 +3,7 @@
 //! May use only what the package shares.
 
 pub(crate) mod open_enum;
+pub mod checkout;
 pub mod problem;
 pub mod strict;
 pub mod time;

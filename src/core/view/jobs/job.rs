@@ -114,6 +114,9 @@ pub struct JobStatus {
     /// One line that says what state the job is in, and why.
     #[serde(default)]
     pub sentence: String,
+    /// The [release](/ui/manual/terms#words) that the job runs, or has last run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub release: Option<JobRelease>,
     /// The [source](/ui/manual/terms#words) that manages the job, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<JobSource>,
@@ -197,6 +200,18 @@ pub struct JobStatus {
     /// variable, and a restart after a dependency's update. Absent after other changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub derived_from: Option<u64>,
+}
+
+/// The [release](/ui/manual/terms#words) of a job, in the job's status.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct JobRelease {
+    /// The release's number in its project.
+    pub number: u64,
+    /// The commit from which the release was submitted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commit: Option<crate::encoding::checkout::CheckoutCommit>,
+    /// Both in one line, with what differs from them: an image of another commit, or a later change.
+    pub message: String,
 }
 
 /// The exact container image that a version of a job uses. The job file gives only an image name,

@@ -22,7 +22,13 @@ pub(super) const CASES: &[Case] =
             let name = format!("app:{number}");
             let images = vec![(config, manifest)];
             cluster.apply(upload(config));
-            cluster.apply([ImageChange::Put { project: parsed(PROJECT), name, images }.into()]);
+            cluster.apply([ImageChange::Put {
+                project: parsed(PROJECT),
+                name,
+                images,
+                checkout: None,
+            }
+            .into()]);
         }
         let one = spec("{ job: a, image: a, replicas: 1 }");
         let jobs = (0..cluster.size(10_000)).map(|n| submit(named(&one, &format!("j{n}"))));

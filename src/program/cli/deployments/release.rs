@@ -1,8 +1,9 @@
-//! `orch release`: lists and shows releases. `submit` sends one, `follow` waits for its end, and
-//! `undo` reverses it.
+//! `orch release`: lists and shows releases; `undo` reverses them.
 
 pub(crate) mod summary;
 mod undo;
+
+use std::collections::BTreeSet;
 
 use clap::{Args, Subcommand};
 
@@ -14,8 +15,13 @@ use crate::common::output::{Cell, Output};
 use crate::common::target::ProjectFlag;
 use crate::model::deployments::release::ReleaseId;
 use crate::model::name::ProjectName;
-use crate::view::deployments::release::{ReleaseRow, ReleaseState};
-use crate::view::query::{ListJobs, ProjectRead};
+use crate::model::sources::source::short_commit;
+use crate::view::Page;
+use crate::view::deployments::release::{ListReleases, ReleaseRow, ReleaseState};
+use crate::view::query::ProjectRead;
+
+/// Live releases that `orch status` names.
+const LIVE_SHOWN: usize = 10;
 
 /// The subcommands of `orch release`.
 #[derive(Debug, Args)]
@@ -23,7 +29,8 @@ use crate::view::query::{ListJobs, ProjectRead};
   orch release ls                  the last releases of each project
   orch release status 4 -p shop    where each job of a release stands
   orch release undo -p shop        take back the newest release
-A release is one orch run of several jobs; see orch help deployments.")]
+  orch release undo --to 4 -p shop return to release 4
+A release is one orch run of a Compose file or of several jobs; see orch help deployments.")]
 pub(crate) struct ReleaseArgs {
     #[command(subcommand)]
     verb: ReleaseVerb,
@@ -53,9 +60,8 @@ pub(crate) async fn run(args: ReleaseArgs, context: &Context) -> Outcome {
     match args.verb {
         ReleaseVerb::Ls { project } => {
             let rows = list(project.name(), context).await?;
-            let headers = ["PROJECT", "RELEASE", "STATE", "AGE", "BY", "JOBS", "NOTE"];
-            let nothing =
-                "no releases; orch run makes one of several jobs, if all servers are upgraded";
+            let headers = ["PROJECT", "RELEASE", "STATE", "AGE", "BY", "COMMIT", "JOBS", "NOTE"];
+            let nothing = "no releases; orch run makes one of a Compose file, or of several jobs";
             output.rows(&rows, &headers, nothing, |row| cells(row, output))?;
         }
         ReleaseVerb::Status { number, project } => {
@@ -69,8 +75,40 @@ pub(crate) async fn run(args: ReleaseArgs, context: &Context) -> Outcome {
 }
 
 async fn list(project: Option<String>, context: &Context) -> Result<Vec<ReleaseRow>, Failure> {
-    let query = ListJobs { project, consistency: context.consistency, ..ListJobs::default() };
+    let query =
+        ListReleases { project, consistency: context.consistency, ..ListReleases::default() };
     context.client.list(ApiCall::get(["releases"]).query(&query)).await
+}
+
+/// A line for each live release, for the head of `orch status`.
+pub(crate) async fn live_lines(project: Option<String>, context: &Context) -> String {
+    let limit = Some(LIVE_SHOWN);
+    let query =
+        ListReleases { project, consistency: context.consistency, limit, live: true, cursor: None };
+    let page =
+        context.client.json::<Page<ReleaseRow>>(ApiCall::get(["releases"]).query(&query)).await;
+    let Some(page) = context.optional("the releases", page) else { return String::new() };
+    let line = |row: &ReleaseRow| {
+        let commit = row.commit.as_ref().map(|commit| format!(", {commit}")).unwrap_or_default();
+        let differences = differences(row).into_iter().chain(row.remains.clone());
+        let changed = String::from_iter(differences.map(|text| format!("; {text}")));
+        printable(&format!("{} is live{commit}{changed}", title(&row.project, row.number))) + "\n"
+    };
+    let more = page.next_cursor.map(|_| "and more; see: orch release ls\n".to_owned());
+    page.items.iter().map(line).chain(more).collect()
+}
+
+/// What a release's commit does not describe: images of other commits, and if it is live, the jobs
+/// that no longer run as it has them.
+fn differences(row: &ReleaseRow) -> Vec<String> {
+    let images = row.members.iter().flat_map(|member| &member.images).filter(|it| it.other_commit);
+    let commits =
+        images.filter_map(|image| Some(format!("the code is of {}", image.commit.as_ref()?)));
+    let mut all = Vec::from_iter(BTreeSet::from_iter(commits));
+    let changed = row.members.iter().filter(|member| row.live && !member.current);
+    let names = Vec::from_iter(changed.map(|member| member.job.as_str()));
+    all.extend((!names.is_empty()).then(|| format!("changed since: {}", names.join(" "))));
+    all
 }
 
 async fn fetch(id: &ReleaseId, context: &Context) -> Result<ReleaseRow, Failure> {
@@ -107,9 +145,10 @@ fn title(project: &str, number: u64) -> String {
 /// Its [`title`], and what it undoes.
 fn name_of(row: &ReleaseRow) -> String {
     let title = title(&row.project, row.number);
-    match row.undoes {
-        Some(undone) => format!("{title}, the undo of release {undone},"),
-        None => title,
+    match (row.returns_to, row.undoes) {
+        (Some(earlier), _) => format!("{title}, the return to release {earlier},"),
+        (None, Some(undone)) => format!("{title}, the undo of release {undone},"),
+        (None, None) => title,
     }
 }
 
@@ -124,13 +163,14 @@ pub(super) fn headline(row: &ReleaseRow) -> String {
 
 /// How a release relates to others.
 fn relations(row: &ReleaseRow) -> Vec<String> {
-    let atomic = row.atomic.then(|| "atomic".to_owned());
-    let undoes = row.undoes.map(|other| format!("undoes {other}"));
+    let live = row.live.then(|| "live".to_owned());
+    let undoes = row.returns_to.map(|other| format!("returns to {other}"));
+    let undoes = undoes.or(row.undoes.map(|other| format!("undoes {other}")));
     let undone = row.undone_by.map(|other| match &row.undo_state {
         None | Some(ReleaseState::Succeeded) => format!("undone by {other}"),
         Some(state) => format!("undo {other} {state}"),
     });
-    [atomic, undoes, undone].into_iter().flatten().collect()
+    [live, undoes, undone].into_iter().flatten().chain(differences(row)).collect()
 }
 
 fn cells(row: &ReleaseRow, output: &Output) -> Vec<Cell> {
@@ -138,12 +178,18 @@ fn cells(row: &ReleaseRow, output: &Output) -> Vec<Cell> {
     let jobs: Vec<String> = row.jobs.iter().map(|job| job.job.clone()).chain(removed).collect();
     let mut notes = relations(row);
     notes.extend((!row.message.is_empty()).then(|| row.message.clone()));
+    let subject = row.commit.iter().filter(|commit| !commit.subject.is_empty());
+    notes.extend(subject.map(|commit| format!("\"{}\"", commit.subject)));
+    let commit = row.commit.as_ref().map(|commit| {
+        format!("{}{}", short_commit(&commit.id), if commit.modified { "+changes" } else { "" })
+    });
     vec![
         row.project.clone().into(),
         Cell::number(row.number),
         Cell::state(row.state.as_str()),
         age(output.now, row.at).into(),
         or_dash(row.by.clone()).into(),
+        or_dash(commit.unwrap_or_default()).into(),
         or_dash(jobs.join(" ")).into(),
         or_dash(notes.join(", ")).into(),
     ]
@@ -152,6 +198,12 @@ fn cells(row: &ReleaseRow, output: &Output) -> Vec<Cell> {
 fn describe(row: &ReleaseRow, output: &Output) -> String {
     let made = format!("made {} ago by {}", age(output.now, row.at), printable(&row.by));
     let mut lines = vec![headline(row), [vec![made], relations(row)].concat().join("; ")];
+    lines.extend(row.commit.iter().map(|commit| printable(&commit.to_string())));
+    if row.state != ReleaseState::Succeeded {
+        let no_undo = row.no_undo.as_ref().map(|why| format!("no automatic undo, because {why}"));
+        lines.extend(no_undo.or(row.atomic.then(|| "atomic".to_owned())));
+    }
+    lines.extend(row.remains.iter().map(|text| printable(text)));
     if !row.jobs.is_empty() {
         let cells = row.jobs.iter().map(|job| {
             vec![
@@ -166,6 +218,20 @@ fn describe(row: &ReleaseRow, output: &Output) -> String {
         });
         let headers = ["JOB", "FROM", "TO", "STATE", "HEALTHY", "OTHER VERSIONS", "MESSAGE"];
         lines.push(output.table(&headers, cells));
+    }
+    if row.members.iter().any(|member| !member.images.is_empty()) {
+        let images =
+            row.members.iter().flat_map(|member| member.images.iter().map(move |it| (member, it)));
+        let cells = images.map(|(member, image)| {
+            vec![
+                member.job.clone().into(),
+                Cell::number(member.version),
+                image.name.clone().into(),
+                or_dash(image.id.clone().unwrap_or_default()).into(),
+                or_dash(image.commit.as_ref().map(ToString::to_string).unwrap_or_default()).into(),
+            ]
+        });
+        lines.push(output.table(&["JOB", "VERSION", "IMAGE", "ID", "BUILT FROM"], cells));
     }
     for removal in &row.removals {
         let name = job_name(&row.project, &removal.job);

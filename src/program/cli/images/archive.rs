@@ -62,7 +62,7 @@ impl FileRange {
         }
         let content = Decompressed::open(observe(self.clone()), COMPRESSIONS)?;
         let mut content = content.take(IMAGE_LAYER_BYTES_MAX + 1);
-        let mut encoder = GzEncoder::new(tempfile::tempfile()?, flate2::Compression::fast());
+        let mut encoder = GzEncoder::new(temporary_file()?, flate2::Compression::fast());
         if io::copy(&mut content, &mut encoder)? > IMAGE_LAYER_BYTES_MAX {
             return Err(invalid(format!("has more than {IMAGE_LAYER_BYTES_MAX} bytes")));
         }
@@ -347,7 +347,7 @@ fn uncompressed_file(file: File) -> io::Result<FileRange> {
         }
         (&file).rewind()?;
     }
-    let mut copy = tempfile::tempfile()?;
+    let mut copy = temporary_file()?;
     io::copy(&mut Decompressed::open(file, COMPRESSIONS)?, &mut copy)?;
     FileRange::whole(copy)
 }
@@ -389,4 +389,14 @@ fn invalid(why: impl Into<String>) -> io::Error {
 
 fn damaged(path: &str, why: &str) -> io::Error {
     invalid(format!("{path}: {why}; save the image again"))
+}
+
+/// `/tmp` is often in memory, which the services of a small host need.
+pub(super) fn temporary_directory() -> std::path::PathBuf {
+    std::env::var_os("TMPDIR").filter(|path| !path.is_empty()).unwrap_or("/var/tmp".into()).into()
+}
+
+/// A file for an image or a layer.
+pub(super) fn temporary_file() -> io::Result<File> {
+    tempfile::tempfile_in(temporary_directory())
 }

@@ -23,6 +23,7 @@ use crate::model::images::pushed::BlobDigest;
 use crate::view::images::{BlobList, ImagePush, PushedImageView};
 use crate::view::query::ProjectWrite;
 
+const TEMPORARY_FILE: &str = "temporary file";
 /// Layers that are compressed or sent at the same time.
 const PARALLEL_LAYERS: usize = 4;
 /// How often a layer is sent before the push fails.
@@ -38,15 +39,17 @@ const COPY_BYTES_PER_SECOND: u64 = 2 << 20;
 /// engine would save all tags.
 pub(crate) async fn save(reference: &str, name: &str) -> Result<SavedImage, Failure> {
     let source = format!("docker save {reference}");
-    let file = tempfile::tempfile().map_err(|error| file_failure("temporary file", &error))?;
-    let output = file.try_clone().map_err(|error| file_failure("temporary file", &error))?;
+    let file = archive::temporary_file().map_err(|error| file_failure(TEMPORARY_FILE, &error))?;
+    let output = file.try_clone().map_err(|error| file_failure(TEMPORARY_FILE, &error))?;
     let mut command = Command::new("docker");
     command.args(["save", "--", reference]).stdin(Stdio::null()).stdout(output).kill_on_drop(true);
     let status = command.status().await.map_err(|error| {
         Failure::failed(format!("can't start docker: {error}; install it, or use --file"))
     })?;
     if !status.success() {
-        return Err(Failure::failed(format!("{source} failed ({status})")));
+        let directory = archive::temporary_directory();
+        let hint = format!("if {} has no room for the image, set TMPDIR", directory.display());
+        return Err(Failure::failed(format!("{source} failed ({status})")).hint(printable(&hint)));
     }
     read(file, &source, name).await
 }
@@ -67,7 +70,7 @@ async fn blocking<T: Send + 'static>(
 
 pub(super) fn file_failure(subject: &str, error: &io::Error) -> Failure {
     let failure = Failure::failed(printable(&format!("{subject}: {error}")));
-    if error.kind() == io::ErrorKind::StorageFull {
+    if error.kind() == io::ErrorKind::StorageFull || subject == TEMPORARY_FILE {
         return failure.hint("set TMPDIR to a directory with free space for the image");
     }
     failure

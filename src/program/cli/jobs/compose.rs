@@ -1,9 +1,8 @@
 //! Compose files on the command line: finds the files of an application, and its orphaned services.
 
 mod build;
-mod build_check;
+mod checkout;
 mod discovery;
-mod engines;
 mod host_paths;
 pub(crate) mod prepare;
 mod send;
@@ -14,10 +13,12 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use serde_json::Value;
 
+pub(crate) use self::build::{note_unbuilt, note_unplanned_builds};
+pub(crate) use self::checkout::checkout_of;
 pub(crate) use self::discovery::discover;
 use self::discovery::{DiscoveredFiles, override_of};
 pub(crate) use self::host_paths::{guard_files, guard_new_files};
-pub(crate) use self::prepare::{Prepared, check_network_names, prepare};
+pub(crate) use self::prepare::{check_network_names, prepare};
 pub(crate) use self::send::list_files;
 use super::job_file::{FileFlags, JobFile, LocalFiles, text_of};
 use super::stop::{JobActivity, has_job_file, jobs_in};
@@ -28,15 +29,17 @@ use crate::common::output::format::{count, printable};
 use crate::common::output::{note, warn};
 use crate::common::problems::problem_lines;
 use crate::common::target::{ProjectFlag, ProjectOrigin};
-use crate::jobfile::compose::{Application, ComposeError, ComposeFile, ComposeOptions, read};
+use crate::jobfile::compose::{
+    Application, ClusterFacts, ComposeError, ComposeFile, ComposeOptions, project_of, read,
+};
+use crate::jobfile::writer::with_secrets;
 use crate::jobfile::{FileLoader as _, Format};
-use crate::limits::JOB_FILE_BYTES_MAX;
 use crate::model::jobs::container::COMPOSE_SERVICE_LABEL;
 use crate::model::jobs::job::VolumeSource;
 use crate::model::name::JobId;
 use crate::view::encoding::problem::FieldProblem;
-use crate::view::jobs::plan::JobPlan;
-use crate::view::query::ReadSpec;
+use crate::view::images::ImageTargets;
+use crate::view::query::{ProjectWrite, ReadSpec};
 use crate::view::volumes::volume::{ListVolumes, VolumePage};
 
 /// Flags for Compose files.
@@ -56,11 +59,13 @@ pub(crate) struct ComposeFlags {
     #[arg(long, value_name = "SERVICE", value_delimiter = ',')]
     pub(crate) only: Vec<String>,
     /// Compose files: let networks span hosts, so that services can run on different nodes
-    #[arg(long)]
-    pub(crate) spread: bool,
+    /// [default: as the application has it; a new one if it can]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub(crate) spread: Option<bool>,
     /// Compose files: send relative paths along, or make them named volumes if they are written to
-    #[arg(long)]
-    pub(crate) send_files: bool,
+    /// [default: as the application has it; a new one if no node allows its paths]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub(crate) send_files: Option<bool>,
     /// Whether only the names of the jobs are needed, so that no mounted file is read.
     #[arg(skip)]
     pub(crate) names_only: bool,
@@ -76,55 +81,93 @@ impl ComposeFlags {
     }
 }
 
-/// Reads the files of an application. A single file is merged with the override file beside it.
-pub(super) fn application(
-    mut given: Vec<(PathBuf, ComposeFile)>,
-    discovered: Option<&DiscoveredFiles>,
-    flag: &ProjectFlag,
-    flags: &ComposeFlags,
-    local: &LocalFiles,
-) -> Result<(JobFile, Application), Failure> {
-    let first = given.first().map(|(path, _)| path.clone()).unwrap_or_default();
-    let directory = first.parent().map(Path::to_owned).unwrap_or_default();
-    let local = local.in_directory(directory);
-    if let ([_], None) = (given.as_slice(), discovered)
-        && let Some(beside) = override_of(&first)
-    {
-        let name = beside.display().to_string();
-        let text = text_of(&beside, false, &name)?;
-        given.push((beside, ComposeFile { name, text }));
+/// The files of an application, before they are translated.
+pub(super) struct ComposeInput {
+    files: Vec<ComposeFile>,
+    local: LocalFiles,
+    choice: ComposeOptions,
+    names_only: bool,
+}
+
+impl ComposeInput {
+    /// A single file is merged with the override file beside it.
+    pub(super) fn new(
+        mut given: Vec<(PathBuf, ComposeFile)>,
+        discovered: Option<&DiscoveredFiles>,
+        flag: &ProjectFlag,
+        flags: &ComposeFlags,
+        local: &LocalFiles,
+    ) -> Result<Self, Failure> {
+        let first = given.first().map(|(path, _)| path.clone()).unwrap_or_default();
+        let local = local.in_directory(first.parent().map(Path::to_owned).unwrap_or_default());
+        if let ([_], None) = (given.as_slice(), discovered)
+            && let Some(beside) = override_of(&first)
+        {
+            let name = beside.display().to_string();
+            let text = text_of(&beside, false, &name)?;
+            given.push((beside, ComposeFile { name, text }));
+        }
+        let choice = ComposeOptions {
+            separate: false,
+            project: flag.chosen().and_then(|(project, origin)| {
+                (origin == ProjectOrigin::Flag).then(|| project.clone())
+            }),
+            profiles: flags.profiles.clone(),
+            only: flags.only.clone(),
+            build: flags.build,
+            spread: flags.spread,
+            send_files: if flags.names_only { Some(false) } else { flags.send_files },
+            cluster: None,
+            variables: discovered.map(|found| found.variables.clone()).unwrap_or_default(),
+            variable_files: variable_files(&local, discovered.is_some()),
+        };
+        let files = given.into_iter().map(|(_, file)| file).collect();
+        Ok(Self { files, local, choice, names_only: flags.names_only })
     }
-    let name = given.first().map(|(_, file)| file.name.clone()).unwrap_or_default();
-    let files: Vec<ComposeFile> = given.into_iter().map(|(_, file)| file).collect();
-    let choice = ComposeOptions {
-        separate: false,
-        project: flag
-            .chosen()
-            .and_then(|(project, origin)| (origin == ProjectOrigin::Flag).then(|| project.clone())),
-        profiles: flags.profiles.clone(),
-        only: flags.only.clone(),
-        build: flags.build,
-        spread: flags.spread,
-        send_files: if flags.names_only { Some(false) } else { flags.send_files.then_some(true) },
-        variables: discovered.map(|found| found.variables.clone()).unwrap_or_default(),
-        variable_files: variable_files(&local, discovered.is_some()),
-    };
-    let found = read(files, Box::new(local.clone()), &choice).map_err(|why| to_failure(&why))?;
-    if !flags.names_only {
-        check_dot_env_mounts(&found, &local)?;
+
+    /// What the cluster has of the application; nothing if its files name no valid project.
+    pub(super) async fn targets(&self, context: &Context) -> Result<ImageTargets, Failure> {
+        let Some(project) = project_of(&self.files, Box::new(self.local.clone()), &self.choice)
+        else {
+            return Ok(ImageTargets::default());
+        };
+        let query = ProjectWrite { project: Some(project.to_string()) };
+        context.client.json(ApiCall::get(["images", "targets"]).query(&query)).await
     }
-    let jobs = found.jobs.iter().map(crate::jobfile::writer::with_secrets).collect::<Vec<_>>();
-    let text = Value::from(jobs).to_string();
-    if text.len() > JOB_FILE_BYTES_MAX {
-        let size = text.len();
-        let what = format!(
-            "{name} has {size} bytes with its files and variables; the maximum is \
-             {JOB_FILE_BYTES_MAX}"
-        );
-        return Err(Failure::failed(what)
-            .hint("put large files into the image or a named volume, or mount an absolute path"));
+
+    pub(super) fn translate(
+        self,
+        targets: Option<&ImageTargets>,
+    ) -> Result<(JobFile, Application), Failure> {
+        let Self { files, local, choice, names_only } = self;
+        let choice = ComposeOptions { cluster: targets.map(cluster_facts), ..choice };
+        let name = files.first().map(|file| file.name.clone()).unwrap_or_default();
+        let translate =
+            |choice: &ComposeOptions| read(files.clone(), Box::new(local.clone()), choice);
+        let mut found = translate(&choice);
+        // Some files are valid only if they are spread, for example with one host port for two services.
+        if names_only && found.is_err() {
+            found = translate(&ComposeOptions { spread: Some(true), ..choice }).or(found);
+        }
+        let found = found.map_err(|why| to_failure(&why))?;
+        if !names_only {
+            check_dot_env_mounts(&found, &local)?;
+        }
+        let text = Value::from_iter(found.jobs.iter().map(with_secrets)).to_string();
+        Ok((JobFile { name, text, format: Format::Json, jobs: found.jobs.clone() }, found))
     }
-    Ok((JobFile { name, text, format: Format::Json, jobs: found.jobs.clone() }, found))
+}
+
+fn cluster_facts(targets: &ImageTargets) -> ClusterFacts {
+    ClusterFacts {
+        sends_files: targets.sends_files,
+        is_spread: targets.spread,
+        can_spread: targets.can_spread,
+        volume_roots: targets.volume_roots.clone(),
+        can_push: targets.refusal.is_none(),
+        pushed: targets.names.clone(),
+        images_in_use: targets.in_use.clone(),
+    }
 }
 
 /// The files of variables by their contents: `.env`, also if it is replaced, and the chosen ones.
@@ -184,13 +227,6 @@ pub(super) fn print_project(application: &Application) {
         format!("; to stay in it: export ORCH_PROJECT={project}")
     };
     note(&format!("project {project}, {services}{how}"));
-    if !application.unbuilt.is_empty() {
-        let images = printable(&application.unbuilt.join(", "));
-        note(&format!(
-            "images without a registry: {images}; to build them and send them to the nodes: orch \
-             run --build"
-        ));
-    }
 }
 
 /// Prints notes on the parts of the files that orch treats differently from Compose.
@@ -269,15 +305,6 @@ async fn warn_of_anonymous_volumes(id: &JobId, context: &Context) -> Result<(), 
             return Ok(());
         }
     }
-}
-
-fn plan_of<'p>(plans: &'p [JobPlan], id: &JobId) -> Option<&'p JobPlan> {
-    plans.iter().find(|plan| plan.project == id.project.as_str() && plan.job == id.name.as_str())
-}
-
-/// Whether the planned version keeps the running replicas, and so their images.
-fn keeps_replicas(plan: &JobPlan) -> bool {
-    plan.action == "none" || (plan.action == "update" && plan.in_place)
 }
 
 /// The job file of a job's current version.

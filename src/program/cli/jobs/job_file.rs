@@ -15,7 +15,8 @@ use clap::Args;
 
 use self::env_files::EnvFiles;
 use self::projects::{ComposeTarget, DotEnvRefusal, check_dot_env, check_project};
-use super::compose::{self, ComposeFlags};
+use super::compose::{self, ComposeFlags, ComposeInput};
+use crate::common::context::Context;
 use crate::common::failure::{Exit, Failure};
 use crate::common::output::format::{count, printable};
 use crate::common::output::note;
@@ -30,6 +31,7 @@ use crate::model::proxies::expose::ExposeSpec;
 use crate::model::values::problem::Problem;
 use crate::model::values::text::decode;
 use crate::view::encoding::problem::FieldProblem;
+use crate::view::images::ImageTargets;
 
 /// Flags of all commands that read job files or Compose files.
 #[derive(Debug, Clone, Default, Args)]
@@ -52,6 +54,12 @@ pub(crate) struct JobFile {
     pub(crate) jobs: Vec<JobSpec>,
 }
 
+impl JobFile {
+    pub(super) fn is_compose(&self) -> bool {
+        self.jobs.iter().flat_map(JobSpec::all_tasks).any(|task| task.is_compose())
+    }
+}
+
 /// Valid files.
 #[derive(Debug)]
 pub(crate) struct JobFiles {
@@ -61,98 +69,157 @@ pub(crate) struct JobFiles {
     /// What jobs lack because its source is missing on this machine.
     pub(crate) missing: BTreeMap<JobId, MissingValues>,
     pub(crate) dot_env_refusal: Option<DotEnvRefusal>,
+    /// What the cluster has of the application, if it was asked.
+    pub(crate) targets: ImageTargets,
+    /// The path of the first file.
+    pub(crate) first: PathBuf,
 }
 
 /// All files, or the problems of all of them. Jobs without a project get that of the flag. Without
-/// paths, it reads the Compose files of the current directory.
+/// paths, it reads the Compose files of the current directory. It asks no cluster.
 pub(super) fn read_all(
     paths: &[PathBuf],
     flag: &ProjectFlag,
     compose: &ComposeFlags,
 ) -> Result<JobFiles, Failure> {
-    let project = &flag.project().cloned().unwrap_or_default();
-    let mut files = Vec::new();
-    let mut failures = Vec::new();
-    let mut of_compose = Vec::new();
-    let mut named = Vec::new();
-    let env_files = Rc::new(EnvFiles::choose(&compose.files.env_file)?);
-    let local = LocalFiles { env_files, ..LocalFiles::default() };
-    let discovered = paths.is_empty().then(|| compose::discover(&local)).transpose()?;
-    for path in discovered.as_ref().map_or(paths, |found| &found.paths) {
-        match read(path, project, &local) {
-            Ok(InputFile::Jobs(file, projects)) => {
-                files.push(file);
-                named.extend(projects);
+    Inputs::read(paths, flag, compose)?.finish(flag, compose, None)
+}
+
+/// The same for a cluster, which decides what the flags and files of an application leave open.
+pub(super) async fn read_for_cluster(
+    paths: &[PathBuf],
+    flag: &ProjectFlag,
+    compose: &ComposeFlags,
+    context: &Context,
+) -> Result<JobFiles, Failure> {
+    let inputs = Inputs::read(paths, flag, compose)?;
+    let targets = match &inputs.compose {
+        Some(input) => Some(input.targets(context).await).transpose(),
+        None => Ok(None),
+    };
+    // The problems of the files come first.
+    let found = inputs.finish(flag, compose, targets.as_ref().ok().and_then(Option::as_ref))?;
+    Ok(JobFiles { targets: targets?.unwrap_or_default(), ..found })
+}
+
+/// The files of a command, before its Compose files are translated.
+struct Inputs {
+    files: Vec<JobFile>,
+    /// The projects that those name.
+    named: Vec<ProjectName>,
+    compose: Option<ComposeInput>,
+    failures: Vec<Failure>,
+    /// The `.env` that the Compose files read.
+    dot_env: Option<PathBuf>,
+    local: LocalFiles,
+    first: PathBuf,
+}
+
+impl Inputs {
+    fn read(paths: &[PathBuf], flag: &ProjectFlag, flags: &ComposeFlags) -> Result<Self, Failure> {
+        let project = &flag.project().cloned().unwrap_or_default();
+        let mut files = Vec::new();
+        let mut failures = Vec::new();
+        let mut of_compose = Vec::new();
+        let mut named = Vec::new();
+        let env_files = Rc::new(EnvFiles::choose(&flags.files.env_file)?);
+        let local = LocalFiles { env_files, ..LocalFiles::default() };
+        let discovered = paths.is_empty().then(|| compose::discover(&local)).transpose()?;
+        let paths = discovered.as_ref().map_or(paths, |found| &found.paths);
+        for path in paths {
+            match read(path, project, &local) {
+                Ok(InputFile::Jobs(file, projects)) => {
+                    files.push(file);
+                    named.extend(projects);
+                }
+                Ok(InputFile::Compose(file)) => of_compose.push((path.clone(), file)),
+                Err(failure) => failures.push(failure),
             }
-            Ok(InputFile::Compose(file)) => of_compose.push((path.clone(), file)),
-            Err(failure) => failures.push(failure),
         }
-    }
-    if let Some(JobFile { name, .. }) = files.first()
-        && (!compose.only.is_empty()
-            || ((compose.build || compose.spread || compose.send_files) && of_compose.is_empty()))
-    {
-        let flag = match (compose.only.is_empty(), compose.build) {
-            (false, _) => "--only",
-            (true, true) => "--build",
-            (true, false) if compose.spread => "--spread",
-            (true, false) => "--send-files",
-        };
-        let what = format!("{flag} applies to Compose files, and {name} is a job file; remove one");
-        return Err(Failure::usage(what));
-    }
-    let first = of_compose.first().map(|(path, _)| path.with_file_name(".env"));
-    let mut dot_envs = discovered.as_ref().map(|_| PathBuf::from(".env")).into_iter().chain(first);
-    // Names alone take no variables into a project.
-    let is_read = local.env_files.is_empty() && !compose.names_only;
-    let dot_env = dot_envs.find(|path| is_read && path.exists() && !path.is_dir());
-    let mut application = None;
-    if !of_compose.is_empty() {
-        let read = |flags: &ComposeFlags| {
-            compose::application(of_compose.clone(), discovered.as_ref(), flag, flags, &local)
-        };
-        let mut found = read(compose);
-        // Some files are valid only with --spread, for example with one host port for two services.
-        if compose.names_only && found.is_err() {
-            found = read(&ComposeFlags { spread: true, ..compose.clone() }).or(found);
+        let misplaced = [
+            ("--only", !flags.only.is_empty()),
+            ("--build", flags.build && of_compose.is_empty()),
+            ("--spread", flags.spread.is_some() && of_compose.is_empty()),
+            ("--send-files", flags.send_files.is_some() && of_compose.is_empty()),
+        ];
+        if let Some(JobFile { name, .. }) = files.first()
+            && let Some((flag, _)) = misplaced.iter().find(|(_, is_misplaced)| *is_misplaced)
+        {
+            let what =
+                format!("{flag} applies to Compose files, and {name} is a job file; remove one");
+            return Err(Failure::usage(what));
         }
-        match found {
-            Ok(found) => application = Some(found),
-            Err(failure) => failures.push(failure),
+        let beside = of_compose.first().map(|(path, _)| path.with_file_name(".env"));
+        let mut dot_envs =
+            discovered.as_ref().map(|_| PathBuf::from(".env")).into_iter().chain(beside);
+        // Names alone take no variables into a project.
+        let is_read = local.env_files.is_empty() && !flags.names_only;
+        let dot_env = dot_envs.find(|path| is_read && path.exists() && !path.is_dir());
+        let first = of_compose.first().map(|(path, _)| path).or(paths.first()).cloned();
+        let mut compose = None;
+        if !of_compose.is_empty() {
+            match ComposeInput::new(of_compose, discovered.as_ref(), flag, flags, &local) {
+                Ok(input) => compose = Some(input),
+                Err(failure) => failures.push(failure),
+            }
         }
+        Ok(Self {
+            files,
+            named,
+            compose,
+            failures,
+            dot_env,
+            local,
+            first: first.unwrap_or_default(),
+        })
     }
-    match failures.len() {
-        0 => {
-            let target = application.as_ref().map(|(file, application)| ComposeTarget {
-                name: &file.name,
-                application,
-                dot_env,
-            });
-            check_project(&files, &named, target.as_ref(), flag, compose.files.several_projects)?;
-            let dot_env_refusal = target.map_or(Ok(None), |target| check_dot_env(&target, flag))?;
-            let (file, application) = application.unzip();
-            files.extend(file);
-            check_unique_names(&files)?;
-            check_unique_routes(&files)?;
-            return Ok(JobFiles {
-                files,
-                application,
-                missing: local.missing.take(),
-                dot_env_refusal,
-            });
+
+    fn finish(
+        self,
+        flag: &ProjectFlag,
+        flags: &ComposeFlags,
+        targets: Option<&ImageTargets>,
+    ) -> Result<JobFiles, Failure> {
+        let Self { mut files, named, compose, mut failures, dot_env, local, first } = self;
+        let application = compose.map(|input| input.translate(targets)).transpose();
+        let application = application.map_err(|failure| failures.push(failure)).unwrap_or_default();
+        if !failures.is_empty() {
+            return Err(joined(failures));
         }
-        1 => return Err(failures.remove(0)),
-        _ => {}
+        let target = application.as_ref().map(|(file, application)| ComposeTarget {
+            name: &file.name,
+            application,
+            dot_env,
+        });
+        check_project(&files, &named, target.as_ref(), flag, flags.files.several_projects)?;
+        let dot_env_refusal = target.map_or(Ok(None), |target| check_dot_env(&target, flag))?;
+        let (file, application) = application.unzip();
+        files.extend(file);
+        check_unique_names(&files)?;
+        check_unique_routes(&files)?;
+        let missing = local.missing.take();
+        Ok(JobFiles {
+            files,
+            application,
+            missing,
+            dot_env_refusal,
+            targets: ImageTargets::default(),
+            first,
+        })
     }
-    let details: Vec<String> = failures
-        .iter()
-        .map(|failure| format!("{}\n{}", failure.message, failure.details))
-        .collect();
+}
+
+fn joined(mut failures: Vec<Failure>) -> Failure {
+    if failures.len() == 1 {
+        return failures.remove(0);
+    }
+    let details =
+        failures.iter().map(|failure| format!("{}\n{}", failure.message, failure.details));
     let what = format!(
         "{} have problems; nothing was changed",
         count(failures.len() as u64, "file", "files")
     );
-    Err(Failure::failed(what).details(details.join("\n")))
+    Failure::failed(what).details(Vec::from_iter(details).join("\n"))
 }
 
 /// Refuses a job that is defined twice: the second definition would undo the first.
@@ -239,10 +306,14 @@ impl FileLoader for LocalFiles {
     }
 
     fn list_files(&self, path: &str) -> FileListing {
+        self.list_visible_files(path, &[])
+    }
+
+    fn list_visible_files(&self, path: &str, hidden: &[&str]) -> FileListing {
         if self.is_replaced(path) {
             return FileListing::Files(vec![(String::new(), false)]);
         }
-        compose::list_files(&self.directory.join(path))
+        compose::list_files(&self.directory.join(path), hidden)
     }
 
     fn name_of(&self, path: &str) -> String {
@@ -406,7 +477,7 @@ mod tests {
 
     #[test]
     fn spread_is_only_for_compose_files() {
-        let flags = ComposeFlags { spread: true, ..ComposeFlags::default() };
+        let flags = ComposeFlags { spread: Some(true), ..ComposeFlags::default() };
         let (_one, job) = write("job: a\nimage: b\n", "a.yaml");
         let refused = read_all(&[job], &ProjectFlag::default(), &flags).unwrap_err();
         assert!(refused.message.starts_with("--spread applies"), "{refused}");

@@ -7,9 +7,10 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::compose::{
-    ComposeFlags, check_network_names, guard_files, orphans, print_differences, print_project,
+    ComposeFlags, check_network_names, guard_files, note_unplanned_builds, orphans,
+    print_differences, print_project,
 };
-use super::job_file::{JobFiles, read_all};
+use super::job_file::{JobFiles, read_for_cluster};
 use super::lost_variables::losses;
 use super::submit::{Attachments, Submission};
 use crate::common::context::Context;
@@ -69,8 +70,8 @@ enum PlanItem<'p> {
 
 pub(crate) async fn run(args: PlanArgs, context: &Context) -> Outcome {
     let paths = if args.file.is_empty() { &args.files } else { &args.file };
-    let JobFiles { mut files, application, missing, dot_env_refusal } =
-        read_all(paths, &args.project, &args.compose)?;
+    let JobFiles { mut files, application, missing, dot_env_refusal, .. } =
+        read_for_cluster(paths, &args.project, &args.compose, context).await?;
     if let Some(refusal) = dot_env_refusal {
         refusal.check(context).await?;
     }
@@ -87,7 +88,8 @@ pub(crate) async fn run(args: PlanArgs, context: &Context) -> Outcome {
         files: &files,
         project: &args.project,
         removes: &removes,
-        atomic: application.as_ref().is_some_and(|application| application.atomic),
+        atomic: application.as_ref().and_then(|application| application.atomic),
+        commit: None,
         pull: args.pull,
         if_version: None,
         accept_empty: false,
@@ -112,6 +114,7 @@ pub(crate) async fn run(args: PlanArgs, context: &Context) -> Outcome {
         warn(&format!("{loss}; orch run needs --yes for that"));
     }
     application.iter().for_each(print_differences);
+    application.iter().for_each(note_unplanned_builds);
     Ok(Exit::DONE)
 }
 

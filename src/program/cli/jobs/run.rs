@@ -8,10 +8,10 @@ use clap::Args;
 use serde::Serialize;
 
 use super::compose::{
-    ComposeFlags, Prepared, check_network_names, guard_files, guard_new_files, orphans, prepare,
-    print_differences, print_project,
+    ComposeFlags, check_network_names, checkout_of, guard_files, guard_new_files, note_unbuilt,
+    orphans, prepare, print_differences, print_project,
 };
-use super::job_file::{JobFile, JobFiles, read_all};
+use super::job_file::{JobFile, JobFiles, read_all, read_for_cluster};
 use super::lost_variables::confirm_lost_variables;
 use super::submit::{Attachments, Submission};
 use crate::common::confirm::with_consent;
@@ -43,7 +43,7 @@ use crate::view::jobs::job::SubmittedJob;
 #[command(after_help = "Examples:
   orch run web.yaml                start or update a job and wait until it is up
   orch run web.yaml db.yaml        several jobs are one release, accepted whole or not at all
-  orch run shop.yaml --atomic      undo the whole release if one of its jobs fails
+  orch run a.yaml --atomic=false   leave a failed release as it is, instead of undoing it
   generate | orch run - --detach   from standard input, without waiting
   orch run compose.yaml            the services of a Compose file; see orch help compose
   orch run --build --only app      build and run one service of the Compose file here
@@ -65,16 +65,19 @@ pub(crate) struct RunArgs {
     project: ProjectFlag,
     #[command(flatten)]
     compose: ComposeFlags,
-    /// Compose files: build the images with the local docker first, and push them to the cluster
+    /// Compose files: build all images with the local docker first, and push them to the cluster
+    /// [default: only those that the cluster lacks]
     #[arg(long, conflicts_with = "dry_run")]
     build: bool,
     /// Compose files: stop the services that are not in them any more, once the others are up
     #[arg(long)]
     remove_orphans: bool,
-    /// Undo the whole release if one of its jobs fails, also after --detach or Ctrl-C
-    #[arg(long, conflicts_with_all = ["dry_run", "if_version"])]
-    atomic: bool,
-    /// Print the job files that would be submitted, with values of variables and files
+    /// Undo the whole release if one of its jobs fails, and refuse one that can't be undone; false:
+    /// undo nothing [default: undo it where that is possible]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true",
+        conflicts_with_all = ["dry_run", "if_version"])]
+    atomic: Option<bool>,
+    /// Print the job files, with values of variables and files, without asking the cluster
     #[arg(long, conflicts_with_all = ["detach", "timeout", "if_version", "remove_orphans"])]
     dry_run: bool,
     /// Resolve image names again, at their registry, and update the jobs whose image has changed
@@ -131,13 +134,14 @@ impl SubmitResult {
 pub(crate) async fn run(args: RunArgs, context: &Context) -> Outcome {
     let compose = ComposeFlags { build: args.build, ..args.compose.clone() };
     let paths = if args.file.is_empty() { &args.files } else { &args.file };
-    let JobFiles { mut files, application, missing, dot_env_refusal } =
-        read_all(paths, &args.project, &compose)?;
     if args.dry_run {
+        let JobFiles { mut files, application, .. } = read_all(paths, &args.project, &compose)?;
         application.iter().for_each(print_differences);
         guard_new_files(&mut files, application.as_ref());
         return print_files(&files, context);
     }
+    let JobFiles { mut files, application, missing, dot_env_refusal, targets, first } =
+        read_for_cluster(paths, &args.project, &compose, context).await?;
     if let Some(refusal) = dot_env_refusal {
         refusal.check(context).await?;
     }
@@ -154,7 +158,9 @@ pub(crate) async fn run(args: RunArgs, context: &Context) -> Outcome {
         .sort_by_key(|file| file.jobs.iter().filter_map(|job| order.get(&job.id())).max().copied());
     let started = workflows_to_start(&files, &args)?;
     let specs = Vec::from_iter(files.iter().flat_map(|file| &file.jobs));
-    let (removes, ()) = tokio::join!(
+    let is_release = application.is_some() || specs.len() > 1 || args.atomic == Some(true);
+    let (commit, removes, ()) = tokio::join!(
+        async { if is_release { checkout_of(&first).await } else { None } },
         orphans(application.as_ref(), &files, args.remove_orphans, context),
         ManualChange::Update.warn_of_sources(specs.iter().map(|job| job.id()).collect(), context),
     );
@@ -162,25 +168,23 @@ pub(crate) async fn run(args: RunArgs, context: &Context) -> Outcome {
     if !args.yes {
         confirm_lost_variables(&files, &missing, context).await?;
     }
+    let attachments = match &application {
+        Some(application) => prepare(application, &files, &targets, context).await?,
+        None => Attachments::default(),
+    };
     let submission = Submission {
         files: &files,
         project: &args.project,
         removes: &removes,
-        atomic: args.atomic || application.as_ref().is_some_and(|application| application.atomic),
+        atomic: args.atomic.or_else(|| application.as_ref()?.atomic),
+        commit: commit.as_ref(),
         pull: args.pull,
         if_version: args.if_version,
         accept_empty: args.accept_empty,
-        attachments: &Attachments::default(),
-    };
-    let prepared = match &application {
-        Some(application) => prepare(application, submission, args.detach, context).await?,
-        None => Prepared::default(),
+        attachments: &attachments,
     };
     let send = async |accept_empty| {
-        let attachments = &prepared.attachments;
-        Submission { accept_empty, attachments, ..submission }
-            .send_stopping(args.timeout, context)
-            .await
+        Submission { accept_empty, ..submission }.send_stopping(args.timeout, context).await
     };
     let (reply, _) = with_consent(args.accept_empty, send, context).await?;
     let warned = changes::print(&reply);
@@ -241,8 +245,9 @@ pub(crate) async fn run(args: RunArgs, context: &Context) -> Outcome {
     if args.detach || !context.output.is_text() {
         print(&rows, context)?;
     }
-    if outcome == Exit::DONE {
-        prepared.built.confirm(args.detach, context).await?;
+    if let (Some(application), Exit::DONE) = (&application, outcome) {
+        let submitted = Vec::from_iter(rows.into_iter().map(|row| row.submitted));
+        note_unbuilt(application, &targets, &submitted);
     }
     Ok(outcome)
 }

@@ -17,13 +17,14 @@ use crate::deployments::release::explain_lost_reply;
 use crate::jobfile::{Format, writer};
 use crate::jobs::job_file::JobFile;
 use crate::jobs::stop::stop;
-use crate::limits::{API_BODY_BYTES_MAX, RELEASE_JOBS_MAX};
+use crate::limits::{RELEASE_BODY_BYTES_MAX, RELEASE_JOBS_MAX};
 use crate::model::jobs::job::JobSpec;
 use crate::model::name::JobId;
 use crate::model::time::Millis;
 use crate::view::deployments::release::{
     NETWORK_IN_USE, PlannedRemoval, ReleaseFile, ReleasePlan, ReleaseRequest,
 };
+use crate::view::encoding::checkout::CheckoutCommit;
 use crate::view::images::ImagePush;
 use crate::view::jobs::job::{SubmitReply, SubmittedJob};
 use crate::view::jobs::plan::PlanReply;
@@ -49,7 +50,9 @@ pub(crate) struct Submission<'s> {
     pub(crate) project: &'s ProjectFlag,
     /// The jobs that leave.
     pub(crate) removes: &'s [JobId],
-    pub(crate) atomic: bool,
+    /// None leaves it to the cluster.
+    pub(crate) atomic: Option<bool>,
+    pub(crate) commit: Option<&'s CheckoutCommit>,
     pub(crate) pull: bool,
     pub(crate) if_version: Option<u64>,
     pub(crate) accept_empty: bool,
@@ -99,7 +102,7 @@ impl Submission<'_> {
         let Self { pull, if_version, accept_empty, .. } = self;
         let query = Submit { pull, if_version, accept_empty, project: self.project.name() };
         for file in in_dependency_order(self.files) {
-            let call = if self.attachments.is_empty() {
+            let call = if self.attachments.is_empty() && !file.is_compose() {
                 ApiCall::new(Method::POST, ["jobs"])
                     .only_new(context.only_new)
                     .query(&query)
@@ -155,7 +158,7 @@ impl Submission<'_> {
         };
         let mut jobs = Vec::new();
         for file in self.files {
-            let call = if self.attachments.is_empty() {
+            let call = if self.attachments.is_empty() && !file.is_compose() {
                 ApiCall::new(Method::POST, ["plan"])
                     .query(&query)
                     .body(file.text.clone(), file.format.content_type())
@@ -180,19 +183,23 @@ impl Submission<'_> {
         context: &Context,
     ) -> Result<Option<T>, Failure> {
         let jobs: usize = self.files.iter().map(|file| file.jobs.len()).sum();
-        if jobs <= 1 && self.removes.is_empty() && !self.atomic {
+        let is_atomic = self.atomic == Some(true);
+        let is_compose = self.if_version.is_none() && self.files.iter().any(JobFile::is_compose);
+        if jobs <= 1 && self.removes.is_empty() && !is_atomic && !is_compose {
             return Ok(None);
         }
         let body = serde_json::to_vec(&self.request())
             .map_err(|error| Failure::failed(format!("can't write JSON: {error}")))?;
         let obstacle = if self.if_version.is_some() {
             "--if-version is checked for each job by itself"
-        } else if body.len() > API_BODY_BYTES_MAX || jobs + self.removes.len() > RELEASE_JOBS_MAX {
+        } else if body.len() > RELEASE_BODY_BYTES_MAX
+            || jobs + self.removes.len() > RELEASE_JOBS_MAX
+        {
             "the files are too large for one request"
         } else {
             return context.client.json(call.body(body, "application/json")).await.map(Some);
         };
-        if self.atomic {
+        if is_atomic {
             return Err(refuse_atomic(obstacle));
         }
         warn(&format!("{obstacle}; the files are submitted one by one, not as one release"));
@@ -210,6 +217,7 @@ impl Submission<'_> {
             files: self.files.iter().map(file).collect(),
             removes: self.removes.iter().map(ToString::to_string).collect(),
             atomic: self.atomic,
+            commit: self.commit.cloned(),
             pull: self.pull,
             accept_empty: self.accept_empty,
             secrets: self.attachments.secrets.clone(),
@@ -218,7 +226,7 @@ impl Submission<'_> {
         }
     }
 
-    /// One file by itself, for the routes of releases: only they take attachments.
+    /// One file by itself, for the routes of releases: only they take attachments and sent files.
     fn request_for(self, file: &JobFile) -> ReleaseRequest {
         let alone = Submission { files: std::slice::from_ref(file), removes: &[], ..self };
         ReleaseRequest { if_version: self.if_version, ..alone.request() }
@@ -257,7 +265,7 @@ pub(crate) fn in_dependency_order(files: &[JobFile]) -> Vec<JobFile> {
 }
 
 /// One file with the jobs of all.
-pub(crate) fn merged(files: Vec<JobFile>) -> JobFile {
+fn merged(files: Vec<JobFile>) -> JobFile {
     let name = Vec::from_iter(files.iter().map(|file| file.name.as_str())).join(", ");
     let jobs: Vec<JobSpec> = files.into_iter().flat_map(|file| file.jobs).collect();
     let documents: Vec<_> = jobs.iter().map(writer::with_secrets).collect();

@@ -8,6 +8,7 @@ mod undo;
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -16,7 +17,7 @@ use axum::{Extension, Json};
 pub(crate) use self::undo::ROUTES as UNDO_ROUTES;
 use crate::configuration::value_changes::may_read;
 use crate::control::{Caller, Context, Problem, blocking, only_project, project};
-use crate::http::extract::{IdempotencyKey, Params, PathParam, SizedJsonBody};
+use crate::http::extract::{IdempotencyKey, LargeJsonBody, Params, PathParam};
 use crate::http::reply::{Indexed, ProblemResponse};
 use crate::http::routes::{Route, route};
 use crate::jobfile::compose::pasted::PastedFile;
@@ -29,6 +30,7 @@ use crate::model::deployments::release::ReleaseId;
 use crate::model::images::image::normalized;
 use crate::model::images::pushed::{BlobDigest, PushedImage};
 use crate::model::name::{JobId, ProjectName};
+use crate::model::values::checkout::Checkout;
 use crate::query::access::values::redactor_for;
 use crate::query::deployments::release;
 use crate::state::Rejected;
@@ -36,9 +38,9 @@ use crate::state::deployments::releases::UndoRefusal;
 use crate::state::machine::codec;
 use crate::transport::page;
 use crate::view::Page;
-use crate::view::deployments::release::{ReleasePlan, ReleaseRequest, ReleaseRow};
+use crate::view::deployments::release::{ListReleases, ReleasePlan, ReleaseRequest, ReleaseRow};
 use crate::view::jobs::job::SubmitReply;
-use crate::view::query::{ListJobs, PlanReleaseQuery, ProjectRead, ProjectWrite, WriteHeaders};
+use crate::view::query::{PlanReleaseQuery, ProjectRead, ProjectWrite, WriteHeaders};
 
 pub(crate) const ROUTES: &[Route] = &[
     route!(submit_release, Write, Job, Body),
@@ -48,8 +50,8 @@ pub(crate) const ROUTES: &[Route] = &[
 ];
 
 /// Submits the jobs of several files, all or none, as one release in each of their projects. The jobs
-/// of `removes` stop when the others are up. A single job without `removes` and `atomic` makes no
-/// release.
+/// of `removes` stop when the others are up. A single job that is no Compose service makes a
+/// release only with `removes` or `atomic`.
 #[utoipa::path(
     post, path = "/v1/releases", tag = "releases", params(ProjectWrite, WriteHeaders),
     request_body = ReleaseRequest,
@@ -60,7 +62,7 @@ pub(super) async fn submit_release(
     Extension(caller): Extension<Caller>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
-    SizedJsonBody(ask, bytes): SizedJsonBody<ReleaseRequest>,
+    LargeJsonBody(ask, bytes): LargeJsonBody<ReleaseRequest>,
 ) -> Result<Json<SubmitReply>, ProblemResponse> {
     let submission =
         read_request(&context, &caller, ask, bytes, project(query.project.as_deref())?).await?;
@@ -77,7 +79,7 @@ pub(crate) async fn plan_release(
     State(context): State<Context>,
     Extension(caller): Extension<Caller>,
     Params(query): Params<PlanReleaseQuery>,
-    SizedJsonBody(ask, bytes): SizedJsonBody<ReleaseRequest>,
+    LargeJsonBody(ask, bytes): LargeJsonBody<ReleaseRequest>,
 ) -> Result<Response, ProblemResponse> {
     let submission =
         read_request(&context, &caller, ask, bytes, project(query.project.as_deref())?).await?;
@@ -99,9 +101,20 @@ async fn read_request(
         return Err(Problem::invalid("files is empty; add a job file, or stop jobs one by one"));
     }
     let ReleaseRequest { atomic, pull, if_version, accept_empty, .. } = ask;
-    let mut all =
-        JobSubmission { atomic, pull, if_version, accept_empty, bytes, ..Default::default() };
-    all.first = FirstWrites::prepare(context, caller, ask.secrets, ask.images, bytes).await?;
+    let mut all = JobSubmission {
+        atomic,
+        pull,
+        if_version,
+        accept_empty,
+        bytes,
+        ..JobSubmission::new(context)
+    };
+    let checkout = ask.commit.as_ref().map(Checkout::try_from).transpose();
+    let checkout = checkout.map_err(|why| Problem::invalid(why.to_string()))?;
+    all.checkout = if all.is_whole { checkout } else { None };
+    let built_from = all.checkout.clone().map(Arc::new);
+    all.first =
+        FirstWrites::prepare(context, caller, ask.secrets, ask.images, built_from, bytes).await?;
     all.pushed.extend(all.first.pushed());
     for (name, digests) in ask.pushed {
         let invalid = |why: String| Problem::invalid(format!("pushed: image {name}: {why}"));
@@ -124,15 +137,18 @@ async fn read_request(
         let (jobs, ignored) = match compose::read(context, &file).await.map_err(in_file)? {
             Some(PastedFile { application, missing }) => {
                 all.missing.extend(missing);
-                all.atomic |= application.atomic;
+                all.atomic = all.atomic.or(application.atomic);
                 let mut notes = vec![application.notes];
                 notes.resize(application.jobs.len(), Vec::new());
                 (application.jobs, notes)
             }
             None => {
                 let body = JobFileBody::of_text(file.text, file.content_type.as_deref());
-                let jobs =
-                    body.map_err(in_file)?.jobs(context, project.clone()).await.map_err(in_file)?;
+                let jobs = body
+                    .map_err(in_file)?
+                    .translated_jobs(context, project.clone())
+                    .await
+                    .map_err(in_file)?;
                 let ignored = vec![Vec::new(); jobs.len()];
                 (jobs, ignored)
             }
@@ -188,13 +204,13 @@ fn not_found(id: &ReleaseId) -> Problem {
 
 /// Releases, by project and newest first. Only the last few of each project are kept.
 #[utoipa::path(
-    get, path = "/v1/releases", tag = "releases", params(ListJobs),
+    get, path = "/v1/releases", tag = "releases", params(ListReleases),
     responses((status = 200, body = Page<ReleaseRow>)),
 )]
 pub(super) async fn list_releases(
     State(context): State<Context>,
     Extension(caller): Extension<Caller>,
-    Params(query): Params<ListJobs>,
+    Params(query): Params<ListReleases>,
 ) -> Result<Indexed<Page<ReleaseRow>>, ProblemResponse> {
     let redactor = redactor_for(&caller);
     let ask: page::PageRequest<ReleaseId> =
@@ -216,6 +232,7 @@ pub(super) async fn list_releases(
             .all()
             .filter(|one| only.as_ref().is_none_or(|only| one.id.project == *only))
             .filter(|one| after.as_ref().is_none_or(|after| position(&one.id) > *after))
+            .filter(|one| !query.live || state.is_live(one))
             .collect();
         listed.sort_by_cached_key(|one| position(&one.id));
         let rows = listed.into_iter().filter_map(|one| {

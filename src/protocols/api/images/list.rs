@@ -7,14 +7,17 @@ use axum::{Extension, Json};
 
 use crate::configuration::value_changes::may_read;
 use crate::control::admission::pushed_images_refusal;
+use crate::control::admission::sends_files_in;
 use crate::control::{Caller, Context, Problem, blocking, project};
 use crate::http::extract::{ListScope, Params};
 use crate::http::reply::{Indexed, ProblemResponse};
 use crate::http::routes::{Route, route};
+use crate::jobfile::compose::ClusterFacts;
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::images::image::short;
 use crate::model::images::pushed::BlobDigest;
 use crate::model::name::ProjectName;
+use crate::model::projects::policy;
 use crate::query::images::pushed::{self, ImageKey};
 use crate::server::ImageCopies;
 use crate::state::State as ClusterState;
@@ -24,7 +27,7 @@ use crate::view::images::{ImageTargets, ImageView};
 use crate::view::query::{ListJobs, ProjectWrite};
 
 pub(crate) const ROUTES: &[Route] =
-    &[route!(list_images, Read, Images, List), route!(read_image_targets, Write, Job, Body)];
+    &[route!(list_images, Read, Images, List), route!(read_image_targets, Token)];
 
 /// Pushed images, by project and name, with one row for each platform.
 #[utoipa::path(
@@ -74,7 +77,8 @@ async fn copies_in(context: &Context, project: &ProjectName) -> BTreeMap<BlobDig
     }
 }
 
-/// The platforms of the nodes, and whether the caller can push images for them.
+/// What the nodes offer to a Compose application, and what the project has of it already. Needs
+/// `write:job` or `read:job` for some job of the project.
 #[utoipa::path(
     get, path = "/v1/images/targets", tag = "images", params(ProjectWrite),
     responses((status = 200, body = ImageTargets)),
@@ -86,20 +90,69 @@ pub(super) async fn read_image_targets(
 ) -> Result<Json<ImageTargets>, ProblemResponse> {
     let project = project(query.project.as_deref())?;
     let submit = Permission::new(Verb::Write, Kind::Job);
-    if !caller.may_some(submit, Some(&project)) {
+    let read = Permission::new(Verb::Read, Kind::Job);
+    let may_submit = caller.may_some(submit, Some(&project));
+    if !may_submit && !caller.may_some(read, Some(&project)) {
         caller.needs(submit, Some(&project))?;
     }
     let state = context.newest().await?.state;
     let allowed = check_pushable(&state, &project)
         .and_then(|()| caller.needs(Permission::new(Verb::Write, Kind::Images), Some(&project)));
-    let refusal = allowed.err().map(|problem| problem.detail);
-    let pushed = state.pushed_images().project(&project);
-    Ok(Json(ImageTargets {
+    let facts = cluster_facts(&state, &project, context.is_dev);
+    let mut targets = ImageTargets {
         platforms: Vec::from_iter(pushed::platforms(&state)),
         is_dev: context.is_dev,
-        refusal,
-        names: pushed.iter().flat_map(|images| images.names.keys().cloned()).collect(),
-    }))
+        refusal: allowed.err().map(|problem| problem.detail),
+        sends_files: facts.sends_files,
+        spread: facts.is_spread,
+        can_spread: facts.can_spread,
+        volume_roots: facts.volume_roots,
+        ..ImageTargets::default()
+    };
+    let images = state.pushed_images();
+    let names = images.project(&project).into_iter().flat_map(|own| &own.names);
+    for (name, named) in names.filter(|(_, named)| may_submit && !named.image.0.is_empty()) {
+        targets.names.push(name.clone());
+        let checkout = images.checkout_of(&project, &named.image);
+        targets.commits.extend(checkout.map(|checkout| (name.clone(), checkout.into())));
+    }
+    for (id, job) in state.jobs_of(&project).filter(|(_, job)| !job.purged) {
+        // The pins of a workflow are in its runs.
+        let is_found = |name: &&str| match job.last_pin(name) {
+            Some(pin) => pin.pushed().is_none(),
+            None => job.spec().workflow.is_some() && images.named(&project, name).is_none(),
+        };
+        let names = Vec::from_iter(
+            policy::images(job.spec()).into_iter().filter(is_found).map(str::to_owned),
+        );
+        if !names.is_empty() && caller.may_on(submit, Some(&project), Some(id.name.as_str())) {
+            targets.in_use.insert(id.name.to_string(), names);
+        }
+    }
+    Ok(Json(targets))
+}
+
+/// What decides how a Compose file for a project is translated, apart from its builds.
+pub(crate) fn cluster_facts(
+    state: &ClusterState,
+    project: &ProjectName,
+    is_dev: bool,
+) -> ClusterFacts {
+    let nodes = Vec::from_iter(pushed::engine_nodes(state));
+    let stored = state.jobs_of(project).filter(|(_, job)| !job.purged);
+    let services = stored.flat_map(|(_, job)| job.spec().parts()).filter(|part| part.is_compose());
+    ClusterFacts {
+        sends_files: sends_files_in(state, project),
+        is_spread: services.map(|part| part.cluster_task().is_some()).max(),
+        // No second node will ever join `orch dev`.
+        can_spread: !is_dev
+            && !nodes.is_empty()
+            && nodes.iter().all(|node| node.network_support().is_ok()),
+        volume_roots: Vec::from_iter(BTreeSet::from_iter(
+            state.nodes().flat_map(|node| node.volume_roots.clone()),
+        )),
+        ..ClusterFacts::default()
+    }
 }
 
 /// Refuses a push that a policy does not allow.

@@ -17,7 +17,7 @@ use tokio::sync::Mutex;
 use super::list::check_pushable;
 use crate::control::admission::{check_exists, check_image_users};
 use crate::control::{Caller, Context, Problem, blocking, project};
-use crate::http::extract::{IdempotencyKey, JsonBody, Params, PathParam, SizedJsonBody};
+use crate::http::extract::{IdempotencyKey, JsonBody, LargeJsonBody, Params, PathParam};
 use crate::http::reply::ProblemResponse;
 use crate::http::routes::{Route, route};
 use crate::limits::{IMAGE_LAYERS_MAX, IMAGE_PLATFORMS_MAX};
@@ -26,6 +26,7 @@ use crate::model::images::pushed::{
     BlobDigest, ImageManifest, PushedImage, check_name, repair_advice,
 };
 use crate::model::name::{JobId, ProjectName};
+use crate::model::values::checkout::Checkout;
 use crate::query::images::pushed;
 use crate::server::{ArtifactStore, BlobError};
 use crate::sessions::files::drain;
@@ -189,10 +190,10 @@ pub(super) async fn push_image(
     Extension(caller): Extension<Caller>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
-    SizedJsonBody(ask, bytes): SizedJsonBody<ImagePush>,
+    LargeJsonBody(ask, bytes): LargeJsonBody<ImagePush>,
 ) -> Result<Json<PushedImageView>, ProblemResponse> {
     let project = project(query.project.as_deref())?;
-    let push = prepare_push(&context, &caller, &project, ask, bytes).await?;
+    let push = prepare_push(&context, &caller, &project, ask, None, bytes).await?;
     context.propose(&caller, key, push.command).await?;
     Ok(Json(push.reply))
 }
@@ -200,6 +201,7 @@ pub(super) async fn push_image(
 /// A push whose files are stored, and that has yet to set its name.
 #[derive(Debug)]
 pub(crate) struct PreparedPush {
+    pub(crate) project: ProjectName,
     pub(crate) command: Command,
     pub(crate) image: PushedImage,
     pub(crate) reply: PushedImageView,
@@ -211,6 +213,7 @@ pub(crate) async fn prepare_push(
     caller: &Caller,
     project: &ProjectName,
     ask: ImagePush,
+    checkout: Option<Arc<Checkout>>,
     bytes: usize,
 ) -> Result<PreparedPush, Problem> {
     let ImagePush { name, configs } = ask;
@@ -235,8 +238,9 @@ pub(crate) async fn prepare_push(
         warnings,
     };
     let images = configs.into_values().map(|one| (one.digest, one.manifest)).collect();
-    let command = Command::from(ImageChange::Put { project: project.clone(), name, images });
-    Ok(PreparedPush { command, image, reply })
+    let command =
+        Command::from(ImageChange::Put { project: project.clone(), name, images, checkout });
+    Ok(PreparedPush { project: project.clone(), command, image, reply })
 }
 
 /// The warnings for those of the jobs whose current version has a lost image under the name.

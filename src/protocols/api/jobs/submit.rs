@@ -29,6 +29,7 @@ use crate::model::jobs::job::JobSpec;
 use crate::model::name::{JobId, ProjectName};
 use crate::model::projects::policy::{self, Policy};
 use crate::model::time::Timestamp;
+use crate::model::values::checkout::Checkout;
 use crate::model::values::text::decode;
 use crate::query::access::diff;
 use crate::query::admission::{check_data, check_networks};
@@ -42,6 +43,7 @@ use crate::query::{networks, proxies};
 use crate::server::ProxyReach;
 use crate::server::alerts::read_rule_file;
 use crate::state::State as ClusterState;
+use crate::state::format::Rule;
 use crate::state::jobs::dependencies::cycle_message;
 use crate::view::jobs::follow::{Follow, FollowedRelease, FollowedVersion, VersionGoal};
 use crate::view::jobs::job::{SubmitReply, SubmittedJob};
@@ -80,6 +82,22 @@ impl JobFileBody {
                 .map_err(|all| invalid("job", all))
         })
         .await
+    }
+
+    /// The same for a file of a release, where a client may have put the contents of other files
+    /// into JSON.
+    pub(crate) async fn translated_jobs(
+        self,
+        context: &Context,
+        project: ProjectName,
+    ) -> Result<Vec<JobSpec>, Problem> {
+        if self.format != Some(Format::Json) {
+            return self.jobs(context, project).await;
+        }
+        let read = move |text: &str, _| {
+            jobfile::read_translated(text, &project).map_err(|all| invalid("job", all))
+        };
+        self.parse(context, read).await
     }
 
     /// Parses it as policies; `project` applies to those that name none.
@@ -159,7 +177,11 @@ pub(crate) struct JobSubmission {
     /// For each job, the warnings about keys without effect.
     pub(crate) ignored: Vec<Vec<String>>,
     pub(crate) removes: BTreeSet<JobId>,
-    pub(crate) atomic: bool,
+    /// None leaves it to the cluster.
+    pub(crate) atomic: Option<bool>,
+    pub(crate) checkout: Option<Checkout>,
+    /// Whether all servers know the fields of releases that came with format 6.
+    pub(crate) is_whole: bool,
     pub(crate) pull: bool,
     /// The exact images of pushed names, by their normalized form.
     pub(crate) pushed: BTreeMap<String, PushedImage>,
@@ -173,6 +195,12 @@ pub(crate) struct JobSubmission {
 }
 
 impl JobSubmission {
+    /// A submission without jobs.
+    pub(crate) fn new(context: &Context) -> Self {
+        let is_whole = context.consensus.views().borrow().state.has(Rule::WholeReleases);
+        Self { is_whole, ..Self::default() }
+    }
+
     /// The jobs of one file; `project` applies to those that name none.
     pub(crate) async fn of_file(
         context: &Context,
@@ -182,16 +210,20 @@ impl JobSubmission {
         let bytes = file.body.len();
         let jobs = file.jobs(context, project).await?;
         let ignored = vec![Vec::new(); jobs.len()];
-        Ok(Self { jobs, ignored, bytes, ..Self::default() })
+        Ok(Self { jobs, ignored, bytes, ..Self::new(context) })
     }
 
     pub(crate) fn is_release(&self) -> bool {
-        self.jobs.len() > 1 || !self.removes.is_empty() || self.atomic
+        let is_compose = |job: &JobSpec| job.all_tasks().any(|task| task.is_compose());
+        self.jobs.len() > 1
+            || !self.removes.is_empty()
+            || self.atomic == Some(true)
+            || (self.if_version.is_none() && self.jobs.iter().any(is_compose))
     }
 
     /// Whether the cluster may refuse or undo it after its services were stopped for it.
     pub(super) fn is_conditional(&self) -> bool {
-        self.atomic || self.if_version.is_some()
+        self.atomic == Some(true) || self.if_version.is_some()
     }
 
     /// Refuses a caller that lacks `verb` for a job that leaves.

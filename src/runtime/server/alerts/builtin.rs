@@ -284,7 +284,7 @@ pub const RULES: &[BuiltinRule] = {
             "ReleaseNotUndone",
             0,
             State(releases::refused_undos),
-            "an atomic release has failed, and its undo was refused",
+            "a release has failed, and its automatic undo was refused",
         ),
         warning(
             "TriggerPaused",

@@ -58,7 +58,9 @@ fn is_stored_without(state: &State, job: &JobSpec) -> bool {
     after.apply(stamp, &submit.into()).reply.is_ok()
         && after.job(&id).is_some_and(|known| {
             // Scaling is no change of the file.
-            JobSpec { kind: stored.kind, ..JobSpec::clone(known.spec()) } == **stored
+            let replicas_owner = stored.replicas_owner.clone();
+            JobSpec { kind: stored.kind, replicas_owner, ..JobSpec::clone(known.spec()) }
+                == **stored
         })
 }
 

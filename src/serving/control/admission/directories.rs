@@ -19,7 +19,7 @@ fn sends_files(spec: &JobSpec) -> bool {
 }
 
 fn mounts(spec: &JobSpec) -> impl Iterator<Item = (&TaskSpec, &VolumeMount)> {
-    spec.tasks.iter().flat_map(|task| task.volumes.iter().map(move |mount| (task, mount)))
+    spec.all_tasks().flat_map(|task| task.volumes.iter().map(move |mount| (task, mount)))
 }
 
 /// The directory whose volume a mount has.
@@ -44,16 +44,36 @@ fn known_directories(state: &State, project: &ProjectName) -> BTreeSet<Directory
     names.filter_map(Directory::of_volume).chain(planned).collect()
 }
 
+/// Whether the Compose services of a project send their files; none if they have no relative paths.
+pub fn sends_files_in(state: &State, project: &ProjectName) -> Option<bool> {
+    let stored = state.jobs_of(project).filter(|(_, job)| !job.purged);
+    let specs = Vec::from_iter(stored.map(|(_, job)| job.spec()));
+    let is_relative = |(task, mount): (&TaskSpec, &VolumeMount)| {
+        let created = task.options.mounts.get(&mount.target).and_then(|how| how.create.as_deref());
+        task.is_compose() && created.is_some_and(|outer| outer != "/")
+    };
+    if specs.iter().any(|spec| sends_files(spec)) {
+        Some(true)
+    } else if specs.iter().any(|spec| mounts(spec).any(is_relative)) {
+        Some(false)
+    } else {
+        // The volumes outlast their services.
+        (!known_directories(state, project).is_empty()).then_some(true)
+    }
+}
+
 /// Mounts each directory from the volume that has its data. That is another one than the files give
 /// after the mount of a parent was added or removed.
 pub fn keep_directory_volumes(state: &State, jobs: &mut [JobSpec]) {
     for job in jobs.iter_mut().filter(|job| sends_files(job)) {
         let known = known_directories(state, &job.project);
-        for task in &mut job.tasks {
-            for index in 0..task.volumes.len() {
-                keep_volume(task, index, &known);
+        job.each_part(|part| {
+            for task in &mut part.tasks {
+                for index in 0..task.volumes.len() {
+                    keep_volume(task, index, &known);
+                }
             }
-        }
+        });
     }
 }
 
@@ -122,8 +142,8 @@ fn check_flag(state: &State, spec: &JobSpec) -> Result<(), Problem> {
         });
         if let Some((sender, _)) = sender {
             return Err(Problem::invalid(format!(
-                "{sender} runs with --send-files, and without it job {id} would mount the host \
-                 path {path}; add the flag or x-orch: {{ files: send }}, or stop the services first"
+                "{sender} sends its files, and without that job {id} would mount the host path \
+                 {path}; add x-orch: {{ files: send }}, or stop the services first"
             )));
         }
     }

@@ -10,7 +10,7 @@ mod permissions;
 pub mod schema;
 
 pub use self::defaults::add_defaults;
-pub use self::directories::{check_directories, keep_directory_volumes};
+pub use self::directories::{check_directories, keep_directory_volumes, sends_files_in};
 pub use self::images::{
     check_image_users, check_pinned_images, check_pushed_images, check_restart_images,
     pushed_images_refusal, workflow_image_warnings,

@@ -39,6 +39,9 @@ impl AuditDetails for ReleaseChange {
             Self::Undo { release, except, .. } => {
                 json!({ "project": release.project, "undoes": release.number, "except": except })
             }
+            Self::Return { release, except, .. } => {
+                json!({ "project": release.project, "returns_to": release.number, "except": except })
+            }
             // No request proposes the others.
             Self::Remove { .. } | Self::End(_) => Value::Null,
         }
@@ -229,7 +232,7 @@ impl AuditDetails for SourceChange {
 impl AuditDetails for ImageChange {
     fn audit_details(&self) -> Value {
         match self {
-            Self::Put { project, name, images } => {
+            Self::Put { project, name, images, .. } => {
                 let configs = Vec::from_iter(images.iter().map(|(config, _)| config));
                 json!({ "project": project, "image": name, "digests": configs })
             }

@@ -3,4 +3,5 @@
 //! May use `access`.
 
 pub mod deployment;
+pub mod members;
 pub mod release;

@@ -8,10 +8,12 @@ use crate::model::jobs::dependency::DependencyCondition;
 use crate::model::jobs::job::JobSpec;
 use crate::model::name::{JobId, JobName, ProjectName};
 use crate::model::time::Timestamp;
+use crate::model::values::work::WorkMeter;
 use crate::planner::dependencies::waits_for;
+use crate::planner::releases::holds_schedules;
 use crate::planner::restarts::outdated_replicas;
 use crate::query::access::values::ReportRedactor;
-use crate::query::deployments::deployment;
+use crate::query::deployments::{deployment, members};
 use crate::query::jobs::job;
 use crate::state::deployments::releases::{ReleaseDecision, ReleaseStatus, ReleasedJobStatus};
 use crate::state::{Job, JobVersion, State};
@@ -41,7 +43,8 @@ pub fn row(
 ) -> Option<ReleaseRow> {
     let is_shown = |name: &JobName| may_read(&release.id.job(name));
     let hidden = release.names().filter(|name| !is_shown(name)).count();
-    if hidden > 0 && hidden == release.names().count() {
+    let mut all = release.names().chain(release.members.keys()).peekable();
+    if all.peek().is_some() && !all.any(is_shown) {
         return None;
     }
     let mut jobs = Vec::new();
@@ -69,7 +72,7 @@ pub fn row(
         ReleaseStatus::Blocked => failure(&jobs),
         ReleaseStatus::Ended(ReleaseEnd::Succeeded) => String::new(),
         ReleaseStatus::Ended(ReleaseEnd::Failed)
-            if release.undoes.is_some() && release.undo_refusal.is_some() =>
+            if release.is_undo() && release.undo_refusal.is_some() =>
         {
             format!("{cause} could not return to its earlier version")
         }
@@ -105,6 +108,12 @@ pub fn row(
         atomic: release.atomic,
         state: ReleaseState::from(status.as_str()),
         message,
+        live: state.is_live(release),
+        commit: release.checkout.as_ref().map(Into::into),
+        members: members::rows(state, release, may_read),
+        no_undo: release.no_undo.map(|why| why.in_words().to_owned()),
+        returns_to: release.returns_to,
+        remains: members::remains(release, may_read),
         undoing: matches!(decision, Some(ReleaseDecision::AwaitRuns | ReleaseDecision::Undo(_))),
         undoes: release.undoes,
         undone_by: release.undone_by,
@@ -291,8 +300,20 @@ pub(crate) fn warnings(state: &State, id: &JobId) -> Vec<String> {
             "not all replicas have been restarted since the update of a job that it depends on";
         warnings.push(text.to_owned());
     }
+    let has_schedules =
+        |known: &Job| known.spec().workflow.iter().any(|one| one.schedules().next().is_some());
+    let workflow = state.job(id).filter(|known| known.active() && known.spec().workflow.is_some());
+    if workflow.is_some_and(|known| has_schedules(known) && holds_schedules(state, id, known)) {
+        warnings.push("scheduled starts wait for its release or its depends_on".to_owned());
+    }
     let Some(release) = state.releases().of_job(id).next() else { return warnings };
     let number = release.id.number;
+    if let Some(known) = workflow
+        && let live = state.version_for_runs(known, &WorkMeter::unlimited()).version
+        && live != known.current().version
+    {
+        warnings.push(format!("runs get version {live}, since release {number} has not succeeded"));
+    }
     if state.releases().is_leaving(id) && state.removals_left_undone(release).contains(id) {
         warnings.push(format!(
             "release {number} has ended without stopping this job, which was to leave with it; see: \

@@ -212,7 +212,8 @@ fn gains_access(state: &State, before: &JobSpec, after: &JobSpec) -> bool {
         || (after.has_identity() && !before.has_identity())
 }
 
-fn engine_nodes(state: &State) -> impl Iterator<Item = &Node> {
+/// The ready nodes that have an engine.
+pub fn engine_nodes(state: &State) -> impl Iterator<Item = &Node> {
     let nodes = state.nodes().map(|node| &**node);
     nodes.filter(|node| node.state == NodeState::Ready && node.spec.runtimes.contains("docker"))
 }

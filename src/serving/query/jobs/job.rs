@@ -355,6 +355,7 @@ pub fn status(
             }
             _ => subject.sentence(),
         },
+        release: crate::deployments::members::of_job(state, id),
         source: crate::sources::source::of_job(state, now, id),
         deployments: deployment::latest(state, now, job, redactor),
         spec: values::hidden_file(job.spec()),

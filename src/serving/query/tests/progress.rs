@@ -164,7 +164,13 @@ fn a_release_has_the_worst_outcome_and_an_undone_job_is_not_up() {
             let file = WEB.replace("nginx:1", image);
             let specs = [file.clone(), file.replace("web", "api")];
             let specs = specs.iter().map(|file| Arc::new(one(file, Format::Yaml))).collect();
-            let submission = ReleaseSubmission { specs, removes: vec![], atomic, by: "ci".into() };
+            let submission = ReleaseSubmission {
+                specs,
+                removes: vec![],
+                atomic,
+                by: "ci".into(),
+                ..Default::default()
+            };
             cluster.apply(ReleaseChange::Submit(submission).into());
             cluster.settle(|alloc| alloc.version == 2 && alloc.job.name.as_str() == "web");
         }

@@ -54,7 +54,7 @@ fn a_build_reaches_each_node_also_after_the_loss_of_its_server() {
     let build = format!("{laptop}; orch run --build compose.yaml --timeout 100s");
 
     shell.write("code/code", "one\n");
-    shell.run(&build).ok().says(&["built 2 images", "app version 1 is up"]);
+    shell.run(&build).ok().says(&["built 1 image for migrate, app", "app version 1 is up"]);
     wait_for_files(&shell, "shop/app", "/code /seen", "one one");
     let tags =
         docker_at(Some(&first.socket()), &["images", "--format", "{{.Repository}}"]).unwrap();

@@ -77,7 +77,7 @@ fn build(node: &mut Node) {
         map.text("context", node.at, context);
         node.value = map.node().value;
     }
-    for key in ["args", "labels"] {
+    for key in ["args", "labels", "additional_contexts", "ssh"] {
         node.get_mut(key).into_iter().for_each(make_map);
     }
     node.get_mut("extra_hosts").into_iter().for_each(extra_hosts);

@@ -5,6 +5,7 @@ use crate::compose::extension;
 use crate::compose::keys::{self, ServiceNotes, check};
 use crate::keys as job_keys;
 use crate::limits::{JOB_DELAY_MS_MAX, NODE_GPUS_MAX, TASK_OPTION_ITEMS_MAX};
+use crate::model::jobs::job::SCALE_OWNER;
 use crate::model::time::Millis;
 use crate::syntax::reader::{Diagnostics, Item, report_unknown_value};
 use crate::syntax::tree::{Node, Value};
@@ -50,6 +51,8 @@ enum DeployMode {
     Global,
     /// It runs to completion.
     Batch,
+    /// It has `x-orch.trigger`.
+    Scheduled,
 }
 
 pub(crate) fn write(
@@ -68,6 +71,9 @@ pub(crate) fn write(
     let mode = part("mode");
     let mode_word = mode.as_ref().map(|item| item.scalar_text().into_owned()).unwrap_or_default();
     let kind = match mode_word.as_str() {
+        "" | "replicated" | "replicated-job" if extension::get(service, "trigger").is_some() => {
+            DeployMode::Scheduled
+        }
         "" | "replicated" if whole.completed.contains(*name) => DeployMode::Batch,
         "" | "replicated" => DeployMode::Service,
         "replicated-job" => DeployMode::Batch,
@@ -94,11 +100,17 @@ pub(crate) fn write(
         (DeployMode::Global, _) => job.text("per", job.position(), "node"),
         (DeployMode::Service, Some(item)) => job.copy("replicas", Some(item)),
         (DeployMode::Service, None) if autoscale.is_some() => {}
-        (DeployMode::Service, None) => job.put("replicas", one(job.position())),
+        (DeployMode::Service, None) => {
+            job.put("replicas", one(job.position()));
+            job.text("replicas_owner", job.position(), SCALE_OWNER);
+        }
+        (DeployMode::Scheduled, Some(item)) if item.scalar_text() != "1" => {
+            item.invalid(report, "is not possible with a trigger; remove it");
+        }
         (DeployMode::Batch, Some(item)) if item.scalar_text() != "1" => {
             job.copy("completions", Some(item))
         }
-        (DeployMode::Batch, _) => {}
+        (DeployMode::Batch | DeployMode::Scheduled, _) => {}
     }
     if let Some(group) = group {
         builder.map.text("together", job.position(), group);
@@ -106,11 +118,13 @@ pub(crate) fn write(
     let policy = restart::read(service, part("restart_policy"), report);
     match kind {
         DeployMode::Batch => restart::write_for_batch(name, policy, job, notes),
+        DeployMode::Scheduled => restart::note_for_scheduled(name, &policy, notes),
         _ => restart::write(policy, mode_word == "global-job", job),
     }
+    let is_long_running = matches!(kind, DeployMode::Service | DeployMode::Global);
     let mut how = MapBuilder::at(job.position());
     if let Some(item) = part("update_config")
-        && kind != DeployMode::Batch
+        && is_long_running
     {
         update(name, &item, has_port, &mut how, notes, report);
     }
@@ -123,7 +137,7 @@ pub(crate) fn write(
     }
     let how = how.node();
     // The delay lets clients move to another replica; without one, it only prolongs the gap.
-    if kind != DeployMode::Batch
+    if is_long_running
         && count <= 1
         && !has_strategy
         && how.get("order").and_then(Node::as_str) != Some("start-first")

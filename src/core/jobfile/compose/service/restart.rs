@@ -156,3 +156,14 @@ pub(super) fn write_for_batch(
     let restart = on_node(policy, job);
     job.put("restart", restart.node());
 }
+
+/// A scheduled service often shares its `restart` with others, through an anchor or `extends`.
+pub(super) fn note_for_scheduled(
+    service: &str,
+    policy: &ComposeRestartPolicy<'_>,
+    notes: &mut ServiceNotes,
+) {
+    if !matches!(policy.condition, RestartCondition::Unstated | RestartCondition::Never) {
+        notes.add(service, "restart has no effect with a trigger; use x-orch: { retries: N }");
+    }
+}

@@ -139,3 +139,29 @@ fn another_spelling_of_the_extension_is_refused() {
         assert!(matches!(&found[..], [one] if one.contains("write x-orch: {")), "{found:?}");
     }
 }
+
+#[test]
+fn a_service_with_a_trigger_is_a_scheduled_job() {
+    let trigger = "x-orch: { trigger: { cron: '30 2 * * *' }, retries: 2 }";
+    let nightly = service(&format!("restart: always, depends_on: [b], {trigger}"));
+    assert!(
+        nightly.workflow.as_ref().is_some_and(|flow| flow.plain && flow.schedules().count() == 1)
+    );
+    assert_eq!(nightly.depends_on[0].job.name.as_str(), "b");
+    let written = crate::writer::with_secrets(&nightly).to_string();
+    assert_eq!(crate::read(&written, crate::Format::Json).unwrap(), [nightly]);
+
+    let several = problems(&with_keys(&format!("scale: 2, {trigger}")));
+    assert!(several[0].contains("not possible with a trigger"), "{several:?}");
+    let awaited =
+        format!("services: {{ a: {{ image: x, {trigger} }}, b: {{ image: x, depends_on: [a] }} }}");
+    assert!(problems(&awaited)[0].contains("is never up"));
+}
+
+#[test]
+fn only_a_file_without_a_number_leaves_the_replicas_to_scaling() {
+    let owner = |keys| service(keys).replicas_owner;
+    assert_eq!(owner("restart: always").as_deref(), Some("scale"));
+    assert_eq!(owner("x-orch: { replicas_owner: keda }").as_deref(), Some("keda"));
+    assert_eq!(owner("deploy: { replicas: 1 }"), None);
+}

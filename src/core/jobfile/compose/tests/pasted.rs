@@ -5,7 +5,7 @@ use crate::limits::JOB_FILE_PROBLEMS_MAX;
 
 fn paste(text: &str, dot_env: &str) -> Result<Application, Vec<Problem>> {
     let file = ComposeFile { name: "pasted".to_owned(), text: text.to_owned() };
-    crate::compose::pasted::read(file, (!dot_env.is_empty()).then(|| dot_env.to_owned()))
+    crate::compose::pasted::read(file, (!dot_env.is_empty()).then(|| dot_env.to_owned()), |_| None)
         .map(|it| it.application)
 }
 

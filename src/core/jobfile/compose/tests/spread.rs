@@ -8,7 +8,7 @@ const SPREAD: &str = "x-orch: { spread: true }\n";
 fn the_extension_asks_for_an_atomic_release() {
     let text = with_keys("init: true");
     let found = good(&format!("x-orch: {{ atomic: true, spread: true }}\n{text}"));
-    assert!(found.atomic && !good(&text).atomic);
+    assert_eq!((found.atomic, good(&text).atomic), (Some(true), None));
     assert!(problems(&format!("x-orch: {{ atomic: maybe }}\n{text}"))[0].contains("x-orch.atomic"));
 }
 
@@ -21,7 +21,7 @@ fn the_flag_and_the_extension_make_cluster_networks() {
     assert!(suggests(&plain) && plain.jobs.iter().all(|job| job.cluster_task().is_none()));
     assert!(!suggests(&good(&text.replace("overlay", "bridge"))));
 
-    let choice = ComposeOptions { spread: true, ..ComposeOptions::default() };
+    let choice = ComposeOptions { spread: Some(true), ..ComposeOptions::default() };
     let found = read_chosen(&["c.yaml"], &[("c.yaml", text.as_str())], &choice).unwrap();
     assert!(!suggests(&found));
     assert_eq!(found.jobs, good(&format!("{SPREAD}{text}")).jobs);
@@ -113,4 +113,29 @@ fn each_replica_has_a_service_address_unless_endpoint_mode_is_set() {
     }
     let found = problems(&with_keys("deploy: { endpoint_mode: dns }"));
     assert!(found[0].contains("use vip or dnsrr"), "{found:?}");
+}
+
+#[test]
+fn a_new_application_is_spread_if_it_can_be_and_a_stored_one_stays_as_it_is() {
+    let is_spread = |text: &str, is_spread, can_spread| {
+        let cluster = Some(ClusterFacts { is_spread, can_spread, ..ClusterFacts::default() });
+        let choice = ComposeOptions { cluster, ..ComposeOptions::default() };
+        let found = read_chosen(&["c"], &[("c", text)], &choice).unwrap();
+        job(&found, "b").cluster_task().is_some()
+    };
+    let plain = with_keys("ports: []");
+    assert!(is_spread(&plain, None, true));
+    assert!(is_spread(&plain, Some(true), false));
+    assert!(!is_spread(&plain, None, false));
+    assert!(!is_spread(&plain, Some(false), true));
+    assert!(!is_spread(&format!("x-orch: {{ spread: false }}\n{plain}"), None, true));
+    for keys in
+        ["ports: ['80:80']", "ports: [80]", "hostname: a", "dns: 192.0.2.1", "network_mode: host"]
+    {
+        assert!(!is_spread(&with_keys(keys), None, true), "{keys}");
+    }
+    for keys in ["internal: true", "enable_ipv6: true", "name: shared", "driver_opts: { a: b }"] {
+        let text = format!("{plain}networks: {{ default: {{ {keys} }} }}");
+        assert!(!is_spread(&text, None, true), "{keys}");
+    }
 }

@@ -1,6 +1,5 @@
 //! Begins and ends the record of a release.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::ReleaseDecision;
@@ -8,6 +7,7 @@ use crate::model::deployments::release::{
     Release, ReleaseEnd, ReleaseEvent, ReleaseId, RemovalCause,
 };
 use crate::model::name::{JobName, ProjectName};
+use crate::state::format::Rule;
 use crate::state::machine::cost;
 use crate::state::machine::rejected::format_list;
 use crate::state::{ApplyContext, Event};
@@ -16,21 +16,7 @@ impl ApplyContext<'_> {
     /// The next release of a project, without jobs.
     pub(super) fn new_release(&self, project: &ProjectName, by: &str) -> Release {
         let number = self.state.number_after(self.state.releases.last_number(project));
-        Release {
-            id: ReleaseId { project: project.clone(), number },
-            at: self.stamp.at,
-            by: by.to_owned(),
-            atomic: false,
-            undoes: None,
-            jobs: BTreeMap::new(),
-            removes: BTreeMap::new(),
-            deferred: BTreeMap::new(),
-            deleted: BTreeMap::new(),
-            end: None,
-            ended_by: None,
-            undone_by: None,
-            undo_refusal: None,
-        }
+        Release::new(ReleaseId { project: project.clone(), number }, self.stamp.at, by)
     }
 
     /// Records a release whose jobs have their versions, and supersedes those that contradict it.
@@ -63,10 +49,8 @@ impl ApplyContext<'_> {
         match self.state.release_decision(&release) {
             ReleaseDecision::Continue | ReleaseDecision::AwaitRuns => {}
             ReleaseDecision::Undo(failed) => {
-                let refusal = self.undo_conflict(&release).map(|conflict| conflict.to_string());
-                let mut undo = || self.undo_release(id, &BTreeSet::new(), &release.by).err();
-                if let Some(why) = refusal.or_else(|| Some(undo()?.message)) {
-                    release.undo_refusal = Some(why);
+                if let Err(why) = self.undo_failed(&release) {
+                    release.undo_refusal = Some(why.to_string());
                     self.close_release(release, ReleaseEnd::Failed, Some(failed));
                 }
             }
@@ -99,6 +83,7 @@ impl ApplyContext<'_> {
                 Vec::from_iter([cause, left, kept, refusal].into_iter().flatten()).join("; ");
             self.emit_release(&release.id, ReleaseEvent::Ended(end), message);
             release.end = Some(end);
+            release.ended_at = self.state.has(Rule::WholeReleases).then_some(self.stamp.at);
             release.ended_by = job;
         }
         self.state.releases.update(Arc::new(release));

@@ -3,16 +3,21 @@
 //!
 //! There is no lock and no queue. The progress of a release is derived from its jobs (`status`), so
 //! that commands for single jobs need not know of it. The planner proposes its end, and apply decides
-//! that again. Start at `submit`.
+//! that again. Start at `submit`. `members` has the application of a release, `undo_policy` what the
+//! cluster undoes by itself, and `scheduled` what workflows run meanwhile.
 
 mod deferred;
 mod end;
+mod members;
 mod removals;
+mod return_to;
 mod rollback;
+mod scheduled;
 mod status;
 mod submit;
 mod table;
 mod undo;
+mod undo_policy;
 mod unfinished;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +28,8 @@ use serde::{Deserialize, Serialize};
 pub use self::status::{ReleaseDecision, ReleaseStatus, ReleasedJobStatus};
 pub use self::submit::{ReleaseReply, ReleaseSubmission, ReleasedVersion};
 pub use self::table::ReleaseTable;
-pub use self::undo::{UndoPlan, UndoRefusal, UndoTarget};
+pub use self::undo::{Undo, UndoPlan, UndoRefusal, UndoTarget};
+use crate::format::{FORMAT_MIN, Rule};
 use crate::machine::table::Change;
 use crate::model::deployments::release::{ReleaseId, RemovalCause};
 use crate::model::jobs::job::JobSpec;
@@ -42,6 +48,8 @@ pub enum ReleaseChange {
     End(ReleaseId),
     /// Reverses what a release has changed, as a new release.
     Undo { release: ReleaseId, except: BTreeSet<JobName>, by: String },
+    /// Returns the application of a release to its versions, as a new release.
+    Return { release: ReleaseId, except: BTreeSet<JobName>, by: String },
 }
 
 impl ReleaseChange {
@@ -49,7 +57,7 @@ impl ReleaseChange {
     pub fn specs(&self) -> &[Arc<JobSpec>] {
         match self {
             Self::Submit(submission) => &submission.specs,
-            Self::Remove { .. } | Self::End(_) | Self::Undo { .. } => &[],
+            Self::Remove { .. } | Self::End(_) | Self::Undo { .. } | Self::Return { .. } => &[],
         }
     }
 
@@ -57,9 +65,10 @@ impl ReleaseChange {
     pub fn project(&self) -> Option<&ProjectName> {
         match self {
             Self::Submit(submission) => submission.projects().next(),
-            Self::Remove { release, .. } | Self::End(release) | Self::Undo { release, .. } => {
-                Some(&release.project)
-            }
+            Self::Remove { release, .. }
+            | Self::End(release)
+            | Self::Undo { release, .. }
+            | Self::Return { release, .. } => Some(&release.project),
         }
     }
 
@@ -86,6 +95,17 @@ impl Change for ReleaseChange {
         "change_release"
     }
 
+    fn format(&self) -> u32 {
+        let is_new = match self {
+            Self::Submit(one) => {
+                one.undoes_by_default || one.checkout.is_some() || !one.built.is_empty()
+            }
+            Self::Return { .. } => true,
+            Self::Remove { .. } | Self::End(_) | Self::Undo { .. } => false,
+        };
+        if is_new { Rule::WholeReleases.format() } else { FORMAT_MIN }
+    }
+
     fn base_work(&self, _: &State) -> u64 {
         0
     }
@@ -94,7 +114,11 @@ impl Change for ReleaseChange {
         match self {
             Self::Submit(submission) => return context.submit_release(submission),
             Self::Undo { release, except, by } => {
-                return context.undo_release(release, except, by);
+                return context.undo_release(&context.state.undo_of(release)?, except, by);
+            }
+            Self::Return { release, except, by } => {
+                let undo = context.state.return_to(release, except, &context.work)?;
+                return context.undo_release(&undo, except, by);
             }
             Self::Remove { release, jobs } => context.remove_early(release, jobs),
             Self::End(release) => context.end_release(release),
@@ -115,7 +139,9 @@ impl State {
             ReleaseChange::Remove { release, .. } | ReleaseChange::End(release) => {
                 Some(self.releases.get(release)?.by.clone())
             }
-            ReleaseChange::Submit(_) | ReleaseChange::Undo { .. } => None,
+            ReleaseChange::Submit(_)
+            | ReleaseChange::Undo { .. }
+            | ReleaseChange::Return { .. } => None,
         }
     }
 }

@@ -124,7 +124,7 @@ impl ApplyContext<'_> {
         drop(self.stop_removed_job(&id));
         let message = format!("stopped job {name}, because {}", release.removal_reason(cause));
         self.emit_release(&release.id, ReleaseEvent::Removed, message);
-        if release.undoes.is_none() && !self.exceeds_work(RELEASE_WORK_MS) {
+        if !release.is_undo() && !self.exceeds_work(RELEASE_WORK_MS) {
             let is_new = |job: &Job| {
                 release.jobs.get(&job.spec().name).is_some_and(|one| one.before.is_none())
             };

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use crate::model::deployments::release::{Release, ReleaseEnd};
 use crate::model::jobs::job::JobKind;
 use crate::model::name::{JobId, JobName};
+use crate::model::values::work::WorkMeter;
 use crate::state::deployments::verdict::Verdict;
 use crate::state::{Job, JobChange, State};
 
@@ -74,7 +75,7 @@ impl Job {
         self.current().submitted_as()
     }
 
-    pub(super) fn is_batch(&self) -> bool {
+    pub fn is_batch(&self) -> bool {
         matches!(self.spec().kind, JobKind::Batch { .. })
     }
 
@@ -115,8 +116,9 @@ impl State {
 
     /// The first job of a release that has failed, or was reverted.
     pub(super) fn failed_job(&self, release: &Release) -> Option<JobName> {
-        let found = self.released_jobs(release).find(|(_, status)| {
+        let found = self.released_jobs(release).find(|(name, status)| {
             matches!(status, ReleasedJobStatus::Failed | ReleasedJobStatus::Reverted)
+                && !release.jobs[*name].was_failing
         });
         found.map(|(name, _)| name.clone())
     }
@@ -157,9 +159,14 @@ impl State {
             };
         }
         let lost = first(ReleasedJobStatus::Reverted).or_else(|| first(ReleasedJobStatus::Stopped));
+        // A job that was failing may be the successor of one that leaves.
+        let is_done = |(name, status): &(&JobName, _)| {
+            *status == ReleasedJobStatus::Up
+                || (release.jobs[*name].was_failing && release.pending_removals().next().is_none())
+        };
         if lost.is_some() {
             ReleaseDecision::End(ReleaseEnd::Failed, lost)
-        } else if jobs.iter().all(|(_, status)| *status == ReleasedJobStatus::Up) {
+        } else if jobs.iter().all(is_done) {
             ReleaseDecision::End(ReleaseEnd::Succeeded, None)
         } else {
             ReleaseDecision::Continue
@@ -208,7 +215,7 @@ impl State {
     pub(super) fn last_good_version(&self, id: &JobId) -> Option<u64> {
         let job = self.job(id).filter(|job| !job.stopped)?;
         if self.is_up(id) {
-            return Some(job.current().version);
+            return Some(self.version_for_runs(job, &WorkMeter::unlimited()).version);
         }
         if job.is_batch() {
             return job.last_completed().map(|known| known.version);

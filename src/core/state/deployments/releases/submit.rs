@@ -8,9 +8,13 @@ use serde::{Deserialize, Serialize};
 use super::ReleaseDecision;
 use crate::limits::{RELEASE_JOBS_MAX, RELEASE_WORK_MS};
 use crate::model::deployments::release::{Release, ReleaseId, ReleasedJob};
+use crate::model::images::pushed::PushedImage;
 use crate::model::jobs::dependency::topological_ranks;
 use crate::model::jobs::job::JobSpec;
 use crate::model::name::{JobId, ProjectName};
+use crate::model::values::checkout::Checkout;
+use crate::state::deployments::conflicts::changes_network;
+use crate::state::format::Rule;
 use crate::state::jobs::schema_migrations::Withdrawal;
 use crate::state::machine::backlog::FollowUp;
 use crate::state::machine::bulk::JobAction;
@@ -28,6 +32,14 @@ pub struct ReleaseSubmission {
     pub atomic: bool,
     /// The name of the caller.
     pub by: String,
+    /// Like `atomic`, unless [something](crate::model::deployments::release::NoUndo) speaks against it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub undoes_by_default: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub checkout: Option<Checkout>,
+    /// The images that came with it, by their project and normalized name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub built: BTreeMap<ProjectName, BTreeMap<String, PushedImage>>,
 }
 
 impl ReleaseSubmission {
@@ -58,10 +70,14 @@ pub struct ReleasedVersion {
 }
 
 /// A job as the submission has found it.
-struct FormerJob {
+pub(super) struct FormerJob {
     version: u64,
     /// None if it was stopped.
-    definition: Option<u64>,
+    pub(super) definition: Option<u64>,
+    /// It had failed, or had lost its replicas after its deployment.
+    is_failing: bool,
+    /// Whether the submission has other settings for one of its networks.
+    pub(super) changes_network: bool,
 }
 
 fn invalid<T>(message: String) -> Result<T, Rejected> {
@@ -129,14 +145,22 @@ impl ApplyContext<'_> {
         let mut specs = Vec::from_iter(&submission.specs);
         specs.sort_by_cached_key(|spec| ranks.get(&spec.id()).copied());
         let mut former = BTreeMap::new();
-        for id in ranks.keys() {
+        let is_whole = self.state.has(Rule::WholeReleases);
+        let by_id = BTreeMap::from_iter(specs.iter().map(|spec| (spec.id(), *spec)));
+        for (id, spec) in &by_id {
             self.cancel_removals(id);
             if let Some(job) = self.state.job(id) {
                 let definition = (!job.stopped).then(|| job.definition());
-                former.insert(id.clone(), FormerJob { version: job.current().version, definition });
+                let known = FormerJob {
+                    version: job.current().version,
+                    definition,
+                    is_failing: is_whole && self.state.is_failing(id, job),
+                    changes_network: is_whole && changes_network(job.spec(), spec),
+                };
+                former.insert(id.clone(), known);
             }
         }
-        let mut drafts = self.draft_releases(submission);
+        let mut drafts = self.draft_releases(submission, &former);
         if self.exceeds_work(RELEASE_WORK_MS) {
             return Ok(None);
         }
@@ -162,7 +186,11 @@ impl ApplyContext<'_> {
         reply.withdrawn.retain(|withdrawal| !ranks.contains_key(&withdrawal.job));
         for mut draft in drafts.into_values() {
             self.state.releases.remove(&draft.id);
-            if self.complete_draft(&mut draft, &former) {
+            let is_unrecorded = is_whole && self.has_unrecorded_jobs(&draft);
+            if self.complete_draft(&mut draft, &former) || is_unrecorded {
+                if is_whole {
+                    self.complete_application(&mut draft, submission, &former);
+                }
                 reply.releases.push(draft.id.clone());
                 self.record_release(draft);
             }
@@ -171,14 +199,25 @@ impl ApplyContext<'_> {
     }
 
     /// The release of each project, with all its jobs as they are before the submission.
-    fn draft_releases(&self, submission: &ReleaseSubmission) -> BTreeMap<ProjectName, Release> {
+    fn draft_releases(
+        &self,
+        submission: &ReleaseSubmission,
+        former: &BTreeMap<JobId, FormerJob>,
+    ) -> BTreeMap<ProjectName, Release> {
         let mut drafts = BTreeMap::new();
         for project in BTreeSet::from_iter(submission.projects()) {
             let mut draft =
                 Release { atomic: submission.atomic, ..self.new_release(project, &submission.by) };
             self.work.add_each(submission.specs.len() + submission.removes.len(), cost::SCAN);
             for spec in submission.specs.iter().filter(|spec| spec.project == *project) {
-                self.add_released_job(&mut draft, &spec.id());
+                let id = spec.id();
+                self.add_released_job(&mut draft, &id);
+                // It had to stop for that, and is not one that the release adds.
+                if former.get(&id).is_some_and(|job| job.changes_network)
+                    && let Some(entry) = draft.jobs.get_mut(&id.name)
+                {
+                    entry.before = entry.before.or_else(|| self.state.job(&id)?.stable);
+                }
             }
             for id in submission.removes.iter().filter(|id| id.project == *project) {
                 self.add_removal(&mut draft, id);
@@ -194,7 +233,7 @@ impl ApplyContext<'_> {
         self.count_allocs_of(id);
         let before = self.state.last_good_version(id);
         let after = self.state.job(id).map_or(0, |job| job.definition());
-        release.jobs.insert(id.name.clone(), ReleasedJob { before, after });
+        release.jobs.insert(id.name.clone(), ReleasedJob { before, after, was_failing: false });
     }
 
     /// Adds the current version of a job, which had the version `former` before the request.
@@ -252,8 +291,9 @@ impl ApplyContext<'_> {
         for (name, entry) in &mut draft.jobs {
             let id = release.job(name);
             entry.after = self.state.job(&id).map_or(0, |job| job.definition());
-            if former.get(&id).and_then(|job| job.definition) != Some(entry.after) {
-                changed.insert(id);
+            match former.get(&id).filter(|job| job.definition == Some(entry.after)) {
+                Some(unchanged) => entry.was_failing = unchanged.is_failing,
+                None => drop(changed.insert(id)),
             }
         }
         draft.jobs.retain(|name, _| {

@@ -1,11 +1,12 @@
 //! The records of releases, and the counter of each project.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
-use crate::limits::RELEASES_KEPT;
+use crate::limits::{RELEASES_KEPT, RELEASES_RETURNABLE};
 use crate::machine::table::CounterJump;
 use crate::model::deployments::release::{JobDeletion, JobRemoval, Release, ReleaseEnd, ReleaseId};
 use crate::model::name::{JobId, ProjectName};
@@ -80,13 +81,29 @@ impl ReleaseTable {
         removal.is_some_and(JobRemoval::is_pending)
     }
 
-    /// Whether an undo may need a version of a job.
-    pub(crate) fn keeps_version(&self, id: &JobId, version: u64) -> bool {
-        let mut newest = self.of_job(id).take(PROTECTING_RELEASES);
-        newest.any(|release| {
-            release.before(&id.name) == Some(version)
-                || release.deferred.get(&id.name) == Some(&version)
-        })
+    /// Those whose application has a job, newest first.
+    pub fn with_member(&self, id: &JobId) -> impl Iterator<Item = &Arc<Release>> + use<'_> {
+        let name = id.name.clone();
+        self.of_project(&id.project).filter(move |release| release.members.contains_key(&name))
+    }
+
+    /// Those of a project to which it can return.
+    fn returnable(&self, project: &ProjectName) -> impl Iterator<Item = &Arc<Release>> + use<'_> {
+        let whole = self.of_project(project).filter(|release| !release.members.is_empty());
+        whole.filter(|release| release.has_succeeded()).take(RELEASES_RETURNABLE)
+    }
+
+    /// The versions of a job that an undo may need.
+    pub(crate) fn kept_versions(&self, id: &JobId) -> BTreeSet<u64> {
+        let mut kept = BTreeSet::new();
+        for release in self.of_job(id).take(PROTECTING_RELEASES) {
+            kept.extend(release.before(&id.name));
+            kept.extend(release.deferred.get(&id.name));
+        }
+        let open = self.with_member(id).take(1);
+        let members = self.returnable(&id.project).chain(open);
+        kept.extend(members.filter_map(|release| Some(release.members.get(&id.name)?.version)));
+        kept
     }
 
     pub(super) fn last_number(&self, project: &ProjectName) -> u64 {
@@ -197,12 +214,17 @@ impl ApplyContext<'_> {
     pub(super) fn store_release(&mut self, release: Release) {
         let project = release.id.project.clone();
         self.work.add_each(release.names().count(), cost::ROW);
+        self.work.add_each(release.members.len(), cost::LOOKUP);
         let table = &mut self.state.releases;
         table.counters.insert(project.clone(), release.id.number);
         table.insert(Arc::new(release));
+        let returnable = Vec::from_iter(table.returnable(&project).map(|one| one.id.number));
         for old in Vec::from_iter(table.of_project(&project).skip(RELEASES_KEPT).cloned()) {
             self.work.add_each(old.names().count(), cost::LOOKUP);
-            if old.end.is_some() && !table.is_newest_of_a_job(&old) {
+            if old.end.is_some()
+                && !returnable.contains(&old.id.number)
+                && !table.is_newest_of_a_job(&old)
+            {
                 table.remove(&old.id);
             }
         }
@@ -217,7 +239,10 @@ impl ApplyContext<'_> {
     /// Follows the deletion of a job, after which its version numbers are used again.
     pub(crate) fn forget_released_job(&mut self, id: &JobId, is_purged: bool) {
         let deletion = if is_purged { JobDeletion::Purged } else { JobDeletion::Expired };
-        for known in Vec::from_iter(self.state.releases.of_job(id).cloned()) {
+        let table = &self.state.releases;
+        let as_member = table.with_member(id).filter(|one| !one.deleted.contains_key(&id.name));
+        let named = table.of_job(id).chain(as_member).map(|one| (one.id.number, one.clone()));
+        for known in BTreeMap::from_iter(named).into_values() {
             let mut release = self.copy_release(&known);
             release.deleted.insert(id.name.clone(), deletion);
             self.state.releases.update(Arc::new(release));

@@ -1,19 +1,19 @@
 //! Reverses what a release has changed, as a new release. Other jobs, data and secrets stay as they
 //! are, and no batch job runs.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::ReleaseReply;
+use super::members::share_members;
 use crate::limits::UNDO_WORK_MS;
 use crate::model::configuration::secret::SecretId;
 use crate::model::deployments::release::{
-    JobDeletion, Release, ReleaseEnd, ReleaseId, RemovalStatus,
+    JobDeletion, Release, ReleaseEnd, ReleaseId, Remainder, RemovalStatus,
 };
 use crate::model::jobs::dependency::topological_ranks;
 use crate::model::jobs::job::{JobKind, JobSpec};
 use crate::model::name::{JobId, JobName};
-use crate::state::deployments::conflicts::ReturnConflict;
 use crate::state::format::Rule;
 use crate::state::jobs::Reversion;
 use crate::state::jobs::schema_migrations::Withdrawal;
@@ -23,6 +23,24 @@ use crate::state::projects::SpecOrigin;
 use crate::state::{
     ApplyContext, Job, JobChange, JobOutcome, Rejected, RejectedCode, Reply, State,
 };
+
+/// What is to be undone.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Undo {
+    /// A release, or the changes since one in the form of a release.
+    pub changes: Release,
+    /// The releases that are undone with that, oldest first.
+    pub(super) undone: Vec<ReleaseId>,
+    pub(super) returns_to: Option<u64>,
+    pub(super) remains: BTreeMap<JobName, Remainder>,
+}
+
+impl Undo {
+    /// The number of the newest release that is undone.
+    pub fn undoes(&self) -> Option<u64> {
+        self.undone.last().map(|id| id.number)
+    }
+}
 
 /// What an undo does.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -63,9 +81,18 @@ pub enum UndoRefusal {
     UnknownException(JobId),
     #[error("release {0} has nothing left to undo; see: orch release ls")]
     NothingLeft(ReleaseId),
+    #[error("release {0} is live already, and its jobs are unchanged")]
+    AlreadyLive(ReleaseId),
+    #[error("release {0} was never live; choose one that has succeeded in: orch release ls")]
+    NeverLive(ReleaseId),
     #[error(
-        "job {0} was changed after the release; undo the later release first, or leave it out with \
-         --except {name}",
+        "release {0} is from before 0.6.0, and has not recorded all its jobs; undo the later \
+         releases one by one"
+    )]
+    NoMembers(ReleaseId),
+    #[error(
+        "job {0} was changed after the release; return to an earlier release with --to N, or leave \
+         it out with --except {name}",
         name = .0.name
     )]
     Redefined(JobId),
@@ -97,6 +124,9 @@ impl From<UndoRefusal> for Rejected {
             UndoRefusal::NotFound(_) => RejectedCode::NotFound,
             UndoRefusal::UnknownException(_) => RejectedCode::Invalid,
             UndoRefusal::NothingLeft(_)
+            | UndoRefusal::AlreadyLive(_)
+            | UndoRefusal::NeverLive(_)
+            | UndoRefusal::NoMembers(_)
             | UndoRefusal::Redefined(_)
             | UndoRefusal::Purged(_)
             | UndoRefusal::VersionGone { .. }
@@ -109,17 +139,32 @@ impl From<UndoRefusal> for Rejected {
 }
 
 impl State {
+    /// The undo of one release.
+    ///
+    /// # Errors
+    /// There is no such release.
+    pub fn undo_of(&self, id: &ReleaseId) -> Result<Undo, UndoRefusal> {
+        let known = self.releases.get(id).ok_or_else(|| UndoRefusal::NotFound(id.clone()))?;
+        let undone = vec![id.clone()];
+        Ok(Undo {
+            changes: Release::clone(known),
+            undone,
+            returns_to: None,
+            remains: BTreeMap::new(),
+        })
+    }
+
     /// What an undo would do now. It is applied to a copy of the state.
     ///
     /// # Errors
     /// Why it would be refused.
     pub fn preview_undo(
         &self,
-        id: &ReleaseId,
+        undo: &Undo,
         except: &BTreeSet<JobName>,
     ) -> Result<UndoPlan, UndoRefusal> {
         let mut copy = self.clone();
-        let (plan, _) = ApplyContext::new(&mut copy, self.last).try_undo(id, except, "")?;
+        let (plan, _) = ApplyContext::new(&mut copy, self.last).try_undo(undo, except, "")?;
         Ok(plan)
     }
 }
@@ -127,50 +172,71 @@ impl State {
 impl ApplyContext<'_> {
     pub(super) fn undo_release(
         &mut self,
-        id: &ReleaseId,
+        undo: &Undo,
         except: &BTreeSet<JobName>,
         by: &str,
     ) -> Result<Reply, Rejected> {
         let mut reply = ReleaseReply::default();
         self.atomically(|context| {
-            reply = context.try_undo(id, except, by)?.1;
+            reply = context.try_undo(undo, except, by)?.1;
             Ok(())
         })?;
         Ok(Reply::Release(Box::new(reply)))
     }
 
-    /// What keeps the cluster from undoing a release without an operator.
-    pub(super) fn undo_conflict(&self, release: &Release) -> Option<ReturnConflict> {
-        if !self.state.has(Rule::CheckedUndos) {
-            return None;
-        }
-        let plan = self.plan_undo(release, &BTreeSet::new()).ok()?;
-        self.work.add_each(self.state.jobs_of(&release.id.project).count(), cost::LOOKUP);
-        self.state.return_conflict(&plan.specs(), false)
-    }
-
-    /// A refusal may leave a part of the changes.
-    fn try_undo(
-        &mut self,
-        id: &ReleaseId,
-        except: &BTreeSet<JobName>,
-        by: &str,
-    ) -> Result<(UndoPlan, ReleaseReply), UndoRefusal> {
-        let known = self.state.releases.get(id).ok_or_else(|| UndoRefusal::NotFound(id.clone()))?;
+    /// Ends a release, since the one with this number undoes it.
+    fn mark_undone(&mut self, id: &ReleaseId, by: u64, except: &BTreeSet<JobName>) {
+        let Some(known) = self.state.releases.get(id) else { return };
         let mut undone = self.copy_release(known);
-        self.state.check_writable(&id.project).map_err(|why| UndoRefusal::ReadOnly(why.into()))?;
-        let mut plan = self.plan_undo(&undone, except)?;
-        let mut release = Release { undoes: Some(id.number), ..self.new_release(&id.project, by) };
-
         for (name, removal) in &mut undone.removes {
             if removal.is_pending() && !except.contains(name) {
                 removal.status = RemovalStatus::Cancelled;
             }
         }
-        undone.undone_by = Some(release.id.number);
+        undone.undone_by = Some(by);
         let failed = self.state.failed_job(&undone);
         let end = if failed.is_some() { ReleaseEnd::Failed } else { ReleaseEnd::Superseded };
         self.close_release(undone, end, failed);
+    }
+
+    /// A refusal may leave a part of the changes.
+    fn try_undo(
+        &mut self,
+        undo: &Undo,
+        except: &BTreeSet<JobName>,
+        by: &str,
+    ) -> Result<(UndoPlan, ReleaseReply), UndoRefusal> {
+        let id = &undo.changes.id;
+        self.state.check_writable(&id.project).map_err(|why| UndoRefusal::ReadOnly(why.into()))?;
+        let mut plan = match self.plan_undo(&undo.changes, except) {
+            Err(UndoRefusal::NothingLeft(id)) if undo.undone.is_empty() => {
+                return Err(UndoRefusal::AlreadyLive(id));
+            }
+            // The later releases have changed nothing that is left, or are undone.
+            Err(UndoRefusal::NothingLeft(_)) if undo.returns_to.is_some() => UndoPlan::default(),
+            plan => plan?,
+        };
+        let mut release = Release {
+            undoes: undo.undoes(),
+            returns_to: undo.returns_to,
+            remains: undo.remains.clone(),
+            ..self.new_release(&id.project, by)
+        };
+        let is_whole = self.state.has(Rule::WholeReleases);
+        for target in &plan.returns {
+            let job =
+                self.state.job(&target.job).filter(|job| job.outcome == Some(JobOutcome::Complete));
+            if is_whole && job.is_some() && self.state.needed_by(&target.job).next().is_some() {
+                release.remains.insert(target.job.name.clone(), Remainder::Schema);
+            }
+        }
+        for undone in &undo.undone {
+            let is_in_effect =
+                self.state.releases.get(undone).is_some_and(|one| one.undone_by.is_none());
+            if is_in_effect || undo.returns_to.is_none() {
+                self.mark_undone(undone, release.id.number, except);
+            }
+        }
 
         let is_up = |job: &JobId| self.state.is_up(job);
         let returning = plan.returns.iter().map(|target| &target.job);
@@ -191,8 +257,33 @@ impl ApplyContext<'_> {
             }
         }
         plan.withdrawn.clone_from(&reply.withdrawn);
+        if is_whole {
+            self.complete_undo(&mut release, undo);
+        }
         self.record_release(release);
         Ok((plan, reply))
+    }
+
+    /// Adds to the release of an undo what concerns its whole application.
+    fn complete_undo(&mut self, release: &mut Release, undo: &Undo) {
+        let changes = &undo.changes;
+        // A release from before format 6 knows only a part of its application.
+        if changes.members.is_empty() {
+            return;
+        }
+        let names = changes.members.keys().chain(release.jobs.keys()).cloned().collect();
+        self.add_members(release, names);
+        let is_target = |one: &&Arc<Release>| match undo.returns_to {
+            Some(number) => one.id.number == number,
+            None => {
+                one.id.number < changes.id.number
+                    && one.has_succeeded()
+                    && share_members(one, release)
+            }
+        };
+        let target = self.state.releases.of_project(&changes.id.project).find(is_target);
+        release.checkout = target.and_then(|target| target.checkout.clone());
+        self.move_names_back(release, changes);
     }
 
     /// Whether an undo has restarted a job that was up, or will when a deferred job returns.
@@ -206,13 +297,14 @@ impl ApplyContext<'_> {
             })
     }
 
-    fn plan_undo(
+    pub(super) fn plan_undo(
         &self,
         release: &Release,
         except: &BTreeSet<JobName>,
     ) -> Result<UndoPlan, UndoRefusal> {
-        let is_known =
-            |name: &JobName| release.jobs.contains_key(name) || release.removes.contains_key(name);
+        let is_known = |name: &JobName| {
+            release.names().chain(release.members.keys()).any(|known| known == name)
+        };
         if let Some(name) = except.iter().find(|name| !is_known(name)) {
             return Err(UndoRefusal::UnknownException(release.id.job(name)));
         }

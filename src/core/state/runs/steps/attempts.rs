@@ -60,7 +60,8 @@ impl State {
             self.in_scope(run, Some((step, cell)), &meter, |scope| fill_text(name, scope).ok())
         };
         let names = spec.tasks.iter().filter_map(|task| fill(task.image()?.0));
-        self.needs_of_names(&run.id.job.project, &known.images, names)
+        let pins = self.with_released_images(&known.images, run.version, spec);
+        self.needs_of_names(&run.id.job.project, &pins, names)
     }
 }
 
@@ -138,6 +139,11 @@ impl ApplyContext<'_> {
         };
         if self.state.cell_image_needs(&run, (step, cell), &spec).mismatch(&node).is_some() {
             return None;
+        }
+        let own = &run.steps[usize::from(step)].images;
+        let inherited = self.state.with_released_images(own, run.version, &spec);
+        if inherited != *own {
+            Arc::make_mut(&mut run.steps[usize::from(step)]).images = inherited;
         }
         let pushed = self.state.pushed_for(&spec, &ImageUpdate::default());
         if !pushed.is_empty() {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::limits::REPLICAS_MAX;
-use crate::model::jobs::job::{JobKind, JobSpec, TaskRuntime};
+use crate::model::jobs::job::{JobKind, JobSpec, SCALE_OWNER, TaskRuntime};
 use crate::model::runs::workflow::JobStep;
 use crate::model::values::expression::{LongNumbers, Scope, Value, text};
 
@@ -67,7 +67,10 @@ pub(super) fn apply_set(
                 }
                 _ => None,
             };
-            if is_checked && let Some(owner) = &spec.replicas_owner {
+            if is_checked
+                && let Some(owner) = &spec.replicas_owner
+                && owner != SCALE_OWNER
+            {
                 return Err(format!(
                     "set.replicas: {owner} sets the replicas of {}; remove it",
                     spec.name

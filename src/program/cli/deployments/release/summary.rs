@@ -22,8 +22,9 @@ pub(crate) fn summary(row: &ReleaseRow, success: &str) -> String {
     let head =
         if success.is_empty() { headline(row) } else { format!("{} {success}", name_of(row)) };
     let mut lines = vec![head];
-    let may_undo =
-        row.undoes.is_none() && !row.undoing && row.undone_by.is_none() && success.is_empty();
+    lines.extend(row.remains.iter().map(|text| printable(text)));
+    let is_undo = row.undoes.is_some() || row.returns_to.is_some();
+    let may_undo = !is_undo && !row.undoing && row.undone_by.is_none() && success.is_empty();
     if may_undo {
         for label in [NEW, OLD, BOTH, CHANGED, NEITHER] {
             let jobs = row.jobs.iter().filter(|job| label_of(job) == label);
@@ -62,13 +63,16 @@ pub(crate) fn summary(row: &ReleaseRow, success: &str) -> String {
         lines.push(format!("not undone: {}", printable(why)));
     }
     if may_undo {
+        if matches!(row.state, ReleaseState::Blocked | ReleaseState::Failed) {
+            lines.extend(row.no_undo.iter().map(|why| format!("not undone, because {why}")));
+        }
         lines.push(format!("to undo it: {}", command("undo", &row.project, row.number)));
     } else if row.undone_by.is_none() && row.state != ReleaseState::Succeeded {
         lines.push(format!("see: {}", command("status", &row.project, row.number)));
-        if let Some(number) = row.undoes
-            && row.state == ReleaseState::Failed
-        {
-            lines.push(format!("to try again: {}", command("undo", &row.project, number)));
+        let again =
+            row.returns_to.map(|to| ("undo --to", to)).or(row.undoes.map(|it| ("undo", it)));
+        if let (Some((verb, number)), ReleaseState::Failed) = (again, &row.state) {
+            lines.push(format!("to try again: {}", command(verb, &row.project, number)));
         }
     }
     lines.join("\n  ")

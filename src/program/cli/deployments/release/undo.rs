@@ -20,12 +20,14 @@ use crate::model::time::Millis;
 use crate::view::deployments::release::{
     ReleaseJobState, ReleaseRow, ReleaseState, UndoReply, UndoRequest,
 };
+use crate::view::jobs::follow::{Follow, FollowedRelease};
 use crate::view::query::{ConsistencyChoice, ProjectWrite};
 
 /// Flags of `orch release undo`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   orch release undo -p shop             the newest release that is in effect
+  orch release undo --to 4 -p shop      return the whole application to release 4
   orch release undo 4 --dry-run         only show what would return
   orch release undo 4 --except worker   leave one job as it is
 An undo is a new release. Batch jobs get their earlier definition, and don't run.")]
@@ -34,6 +36,9 @@ pub(super) struct UndoArgs {
     /// undo that has failed is tried again]
     #[arg(value_name = "N")]
     number: Option<u64>,
+    /// Return to this release instead, by undoing all that came after it
+    #[arg(long, value_name = "N", conflicts_with = "number")]
+    to: Option<u64>,
     #[command(flatten)]
     project: ProjectFlag,
     /// Leave this job as it is; repeat for more
@@ -62,10 +67,25 @@ pub(super) async fn run(args: UndoArgs, context: &Context) -> Outcome {
     let project = args.project.project().cloned().unwrap_or_default();
     let except = exceptions(&args, &project)?;
     let mut is_after_undo = false;
-    let number = match args.number {
+    let number = match args.number.or(args.to) {
         Some(number) => number,
         None => {
             let rows = list(Some(project.to_string()), context).await?;
+            // A script that undoes its failed release must not take back the one before.
+            if let Some((undo, failed)) = automatic_undo(&rows) {
+                note(&format!(
+                    "{} has failed, and release {} undoes it already; to go further back: orch \
+                     release undo --to N",
+                    title(project.as_str(), failed),
+                    undo
+                ));
+                let followed = FollowedRelease { project: project.to_string(), number: undo };
+                let follow = Follow { releases: vec![followed], ..Follow::default() };
+                if args.detach || args.dry_run {
+                    return Ok(Exit::DONE);
+                }
+                return report::follow(&follow, args.timeout, context).await.map_err(as_failed);
+            }
             let number = newest_in_effect(&rows, &project)?;
             for row in rows.iter().take_while(|row| row.number != number) {
                 if row.undoes == Some(number) {
@@ -79,19 +99,20 @@ pub(super) async fn run(args: UndoArgs, context: &Context) -> Outcome {
         }
     };
     let id = ReleaseId { project, number };
+    let to = args.to.is_some();
     let request =
-        |dry_run, accept_empty| UndoRequest { except: except.clone(), dry_run, accept_empty };
+        |dry_run, accept_empty| UndoRequest { except: except.clone(), to, dry_run, accept_empty };
     let preview = async |accept| send(&id, &request(true, accept), context).await;
     let (plan, accept_empty) = with_consent(args.accept_empty, preview, context).await?;
     if args.dry_run || context.output.is_text() {
-        context.output.value(&plan, || describe(&plan))?;
+        context.output.value(&plan, || describe(&plan, args.to))?;
     }
     plan.warnings.iter().for_each(|text| warn(text));
     if args.dry_run {
         return Ok(Exit::DONE);
     }
     let title = title(id.project.as_str(), number);
-    if stops_everything(&plan) {
+    if !to && stops_everything(&plan) {
         let jobs = printable(&plan.stops.join(", "));
         confirm(
             args.yes,
@@ -107,7 +128,7 @@ pub(super) async fn run(args: UndoArgs, context: &Context) -> Outcome {
             &format!("This goes further back than the last undo, and undoes {title}."),
         )?;
     } else if is_interactive(context) {
-        confirm(args.yes, &format!("This undoes {title}."))?;
+        confirm(args.yes, &format!("This {} {title}.", if to { "returns to" } else { "undoes" }))?;
     }
     let reply =
         send(&id, &request(false, accept_empty), context).await.map_err(explain_lost_reply)?;
@@ -140,6 +161,15 @@ fn stops_everything(plan: &UndoReply) -> bool {
     !plan.stops.is_empty() && plan.returns.is_empty() && plan.unchanged.is_empty()
 }
 
+/// The numbers of the newest release and of the failed one that it undoes, if that was atomic.
+fn automatic_undo(rows: &[ReleaseRow]) -> Option<(u64, u64)> {
+    let undo = rows.first().filter(|row| row.returns_to.is_none())?;
+    let failed = rows.iter().find(|row| Some(row.number) == undo.undoes)?;
+    let is_undone =
+        failed.atomic && failed.state == ReleaseState::Failed && !is_in_effect(failed, rows);
+    is_undone.then_some((undo.number, failed.number))
+}
+
 /// An undo that has failed does not count, and neither does one that was cut short.
 fn is_in_effect(row: &ReleaseRow, rows: &[ReleaseRow]) -> bool {
     let is_undone = row.undone_by.is_some_and(|number| {
@@ -150,13 +180,14 @@ fn is_in_effect(row: &ReleaseRow, rows: &[ReleaseRow]) -> bool {
             _ => true,
         })
     });
-    row.undoes.is_none() && !is_undone
+    row.undoes.is_none() && row.returns_to.is_none() && !is_undone
 }
 
 fn why_skipped(row: &ReleaseRow) -> String {
-    match row.undoes {
-        Some(other) => format!("release {} is the undo of release {other}", row.number),
-        None => format!("release {} is undone already", row.number),
+    match (row.returns_to, row.undoes) {
+        (Some(other), _) => format!("release {} is the return to release {other}", row.number),
+        (None, Some(other)) => format!("release {} is the undo of release {other}", row.number),
+        (None, None) => format!("release {} is undone already", row.number),
     }
 }
 
@@ -188,14 +219,16 @@ async fn send(
     context.client.json(call).await
 }
 
-fn describe(plan: &UndoReply) -> String {
+fn describe(plan: &UndoReply, to: Option<u64>) -> String {
     let mut lines = Vec::new();
     for job in &plan.returns {
         let run = if job.r#type == "batch" { ", without a run" } else { "" };
         lines.push(format!("{} returns to version {}{run}", job.job, job.to));
     }
-    lines.extend(plan.stops.iter().map(|job| format!("{job} stops: the release has added it")));
+    let adder = if to.is_some() { "a later release" } else { "the release" };
+    lines.extend(plan.stops.iter().map(|job| format!("{job} stops: {adder} has added it")));
     lines.extend(plan.unchanged.iter().map(|job| format!("{job} has its earlier version already")));
     let lines: String = lines.iter().map(|line| format!("  {}\n", printable(line))).collect();
-    format!("undo of {}:\n{lines}{}", title(&plan.project, plan.undoes), printable(&plan.note))
+    let (what, number) = to.map_or(("undo of", plan.undoes), |to| ("return to", to));
+    format!("{what} {}:\n{lines}{}", title(&plan.project, number), printable(&plan.note))
 }

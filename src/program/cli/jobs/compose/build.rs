@@ -1,32 +1,33 @@
-//! `orch run --build`: builds the images of services with the local `docker`, and pushes them.
+//! Builds the images of services with the local `docker`, and uploads their layers. The names in the
+//! cluster change only with the submission of the jobs.
 //!
-//! An image gets its names as soon as it is built, since the next one may be built from it. If one
-//! fails, all names are set back, so that no later start mixes old and new images. The names in
-//! the cluster change only with the submission of the jobs.
-//!
-//! A failed push does not fail the run if the nodes are known to have the image, as a single host
-//! whose engine has built it does.
+//! Each build gets a tag that nothing else has, and so identifies its result with every builder and
+//! image store; what `--iidfile` writes differs between those. Its own names come afterwards: a
+//! builder that moves a name deletes the earlier image on containerd's store, and `docker tag` does
+//! not.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsStr;
 use std::io::{IsTerminal as _, Seek as _, Write as _};
+use std::os::unix::ffi::OsStrExt as _;
 use std::process::{ExitStatus, Stdio};
 
+use serde_json::{Map, Value};
 use tokio::process::Command;
 
-use super::build_check::check_builds;
-use crate::common::client::ApiCall;
 use crate::common::context::Context;
 use crate::common::failure::{Exit, Failure};
 use crate::common::output::format::{bytes, count, printable};
-use crate::common::output::{note, warn};
+use crate::common::output::note;
 use crate::images::push::{Push, save};
 use crate::jobfile::compose::{Application, Build, normalize_name};
-use crate::jobs::submit::Submission;
+use crate::jobs::job_file::JobFile;
 use crate::model::images::content::push_command;
 use crate::model::images::image::normalized;
 use crate::model::jobs::dependency::topological_ranks;
 use crate::model::projects::policy::images;
 use crate::view::images::{ImagePush, ImageTargets};
+use crate::view::jobs::job::SubmittedJob;
 use crate::view::query::ProjectWrite;
 
 /// Why the build of a service has given no image.
@@ -34,231 +35,231 @@ use crate::view::query::ProjectWrite;
 enum BuildError {
     #[error("can't write the Dockerfile: {0}")]
     Dockerfile(std::io::Error),
-    #[error("can't start docker: {0}; install it, or leave out --build")]
+    #[error("can't start docker: {0}; install it, or push the image with orch image push")]
     Start(std::io::Error),
     #[error("docker build failed ({0})")]
     Failed(ExitStatus),
-    #[error("the engine has no image {0}; use a builder that loads images")]
+    #[error("the engine can't name the image {0}; use a builder that loads images")]
     NotLoaded(String),
 }
 
-/// The builds of an application, and how their images reach the nodes.
-pub(super) struct Builds<'a> {
-    application: &'a Application,
-    /// Each after those of the services that it depends on, with the names to push.
-    ordered: Vec<(&'a Build, Vec<String>)>,
-    /// The platform for pushed images whose file names none; none if it is the builder's.
-    platform: Option<String>,
-    targets: ImageTargets,
+/// One build for the services whose images are equal.
+struct SharedBuild<'a> {
+    build: &'a Build,
+    services: Vec<&'a str>,
+    tags: BTreeSet<&'a str>,
+    /// The tag of its result.
+    result: String,
 }
 
-impl<'a> Builds<'a> {
-    pub(super) async fn select(
-        application: &'a Application,
-        submission: Submission<'_>,
-        context: &Context,
-    ) -> Result<Self, Failure> {
-        let targets = ImageTargets::default();
-        let mut builds = Self { application, ordered: Vec::new(), platform: None, targets };
-        if application.builds.is_empty() {
-            return Ok(builds);
-        }
-        let call = ApiCall::get(["images", "targets"]).query(&builds.project());
-        builds.targets = context.client.json(call).await?;
-        let used = |is_own: bool| -> BTreeSet<String> {
-            let jobs = submission.files.iter().flat_map(|file| &file.jobs);
-            let jobs = jobs.filter(|job| (job.project == application.project) == is_own);
-            jobs.flat_map(images).map(normalized).collect()
-        };
-        // Jobs of other projects can't get a pushed image.
-        let used = &used(true) - &used(false);
-        for build in &application.builds {
-            builds.ordered.push((build, pushed_names(build, &used, &builds.targets)?));
-        }
-        let order = topological_ranks(&application.jobs);
-        let order: BTreeMap<_, _> =
-            order.iter().map(|(id, place)| (id.name.as_str(), place)).collect();
-        builds.ordered.sort_by_key(|(build, _)| order.get(normalize_name(&build.service).as_str()));
-        let first = builds.ordered.iter().find(|(build, names)| needs_platform(build, names));
-        if let Some(&(build, _)) = first {
-            let own = builder_platform().await;
-            builds.platform = node_platform(build, &builds.targets.platforms, own)?;
-        }
-        if let Some(why) = &builds.targets.refusal
-            && !builds.targets.is_dev
-        {
-            note(&printable(&format!("the images are not pushed: {why}")));
-        }
-        Ok(builds)
+/// Each after the builds of its contexts, and of the services that it depends on, since it may be
+/// built `FROM` their images.
+fn shared_builds(application: &Application) -> Vec<SharedBuild<'_>> {
+    let ranks = topological_ranks(&application.jobs);
+    let ranks = BTreeMap::from_iter(ranks.iter().map(|(id, rank)| (id.name.as_str(), rank)));
+    let mut left = Vec::from_iter(&application.builds);
+    left.sort_by_key(|build| ranks.get(normalize_name(&build.service).as_str()));
+    let mut all = Vec::<SharedBuild<'_>>::new();
+    while let Some(next) = left.iter().position(|build| {
+        left.iter().all(|other| build.service_contexts.values().all(|it| *it != other.service))
+    }) {
+        let build = left.remove(next);
+        let place = all.iter().position(|known| known.build.is_like(build)).unwrap_or_else(|| {
+            let result = format!("orch-build:{:016x}", crate::env::clock::random());
+            all.push(SharedBuild { build, services: Vec::new(), tags: BTreeSet::new(), result });
+            all.len() - 1
+        });
+        all[place].services.push(&build.service);
+        all[place].tags.extend(build.tags.iter().map(String::as_str));
     }
+    all
+}
 
-    fn project(&self) -> ProjectWrite {
-        ProjectWrite { project: Some(self.application.project.to_string()) }
+/// Builds the images of an application, and uploads the layers of those that `files` use. Returns
+/// the names to set.
+pub(super) async fn build_and_upload(
+    application: &Application,
+    files: &[JobFile],
+    targets: &ImageTargets,
+    context: &Context,
+) -> Result<Vec<ImagePush>, Failure> {
+    let builds = shared_builds(application);
+    if builds.is_empty() {
+        return Ok(Vec::new());
     }
-
-    /// Whether the caller can push images, and the nodes can load them.
-    pub(super) fn can_push(&self) -> bool {
-        self.targets.refusal.is_none()
+    if let Some(why) = &targets.refusal {
+        let what = format!("the images could not be pushed: {why}; nothing was built or changed");
+        return Err(Failure::new(Exit::REFUSED, printable(&what))
+            .hint("put them into a registry, and leave out --build"));
     }
+    let jobs = files.iter().flat_map(|file| &file.jobs);
+    let jobs = jobs.filter(|job| job.project == application.project);
+    let used = BTreeSet::from_iter(jobs.flat_map(images).map(normalized));
+    let began = tokio::time::Instant::now();
+    let work = async {
+        build_all(&builds, &targets.platforms).await?;
+        upload_all(application, &builds, &used, &targets.platforms, context).await
+    };
+    let result = tokio::select! {
+        result = work => result,
+        _ = tokio::signal::ctrl_c() => Err(Failure::new(Exit::INTERRUPTED, "interrupted")),
+    };
+    let results = builds.iter().map(|one| one.result.as_str());
+    docker(&Vec::from_iter(["rmi", "--no-prune"].into_iter().chain(results))).await;
+    let (pushes, sent) = result.map_err(|mut failure| {
+        failure.message.push_str("; no job was changed");
+        failure
+    })?;
+    let services = Vec::from_iter(builds.iter().flat_map(|one| &one.services).copied());
+    note(&printable(&format!(
+        "built {} for {} in {}s; sent {}",
+        count(builds.len() as u64, "image", "images"),
+        services.join(", "),
+        began.elapsed().as_secs(),
+        bytes(sent)
+    )));
+    Ok(pushes)
+}
 
-    /// Builds the images and uploads their layers. Returns the names to set.
-    pub(super) async fn run(
-        &self,
-        submission: Submission<'_>,
-        context: &Context,
-    ) -> Result<Vec<ImagePush>, Failure> {
-        if self.ordered.is_empty() {
-            return Ok(Vec::new());
+async fn build_all(builds: &[SharedBuild<'_>], platforms: &[String]) -> Result<(), Failure> {
+    let has_platform = |build: &Build| build.options.iter().any(|it| it.starts_with("--platform="));
+    let platform = match builds.iter().find(|one| !has_platform(one.build)) {
+        Some(first) => node_platform(first.build, platforms, builder_platform().await)?,
+        None => None,
+    };
+    let has_buildx = variable("DOCKER_BUILDKIT").as_deref() != Some("0")
+        && docker(&["buildx", "version"]).await.is_some();
+    for SharedBuild { build, services, tags, result } in builds {
+        if std::io::stderr().is_terminal() {
+            note(&printable(&format!("building the image of {}", services.join(", "))));
         }
-        let began = tokio::time::Instant::now();
-        let mut before = BTreeMap::new();
-        for tag in self.ordered.iter().flat_map(|(build, _)| &build.tags) {
-            before.insert(tag, image_id(tag).await);
+        let mut command = Command::new("docker");
+        // As with Compose, the selected builder builds, and the engine gets the result.
+        command.args(if has_buildx {
+            &["buildx", "build", "--load"][..]
+        } else {
+            &["build", "--force-rm"]
+        });
+        command.arg(format!("--tag={result}"));
+        if let (Some(platform), false) = (&platform, has_platform(build)) {
+            command.arg(format!("--platform={platform}"));
         }
-        let ids = match run_step(self.build_all()).await {
-            Ok(ids) => ids,
-            Err(failure) => {
-                restore(before).await;
-                return Err(failure);
-            }
-        };
-        let (pushes, sent) = run_step(self.upload_all(&ids, submission, context)).await?;
-        let services = Vec::from_iter(self.ordered.iter().map(|(build, _)| build.service.as_str()));
-        let images = count(services.len() as u64, "image", "images");
-        let sent =
-            if pushes.is_empty() { String::new() } else { format!("; sent {}", bytes(sent)) };
-        let seconds = began.elapsed().as_secs();
-        note(&printable(&format!(
-            "built {images} for {} in {seconds}s{sent}",
-            services.join(", ")
-        )));
-        Ok(pushes)
-    }
-
-    /// Returns the ID for each name to push, since another build may take the name meanwhile.
-    async fn build_all(&self) -> Result<BTreeMap<String, String>, Failure> {
-        let mut ids = BTreeMap::new();
-        for (one, names) in &self.ordered {
-            let service = &one.service;
-            if std::io::stderr().is_terminal() {
-                note(&printable(&format!("building {} for {service}", one.tags.join(", "))));
-            }
-            let failed =
-                |why: BuildError| Failure::failed(format!("services.{service}.build: {why}"));
-            let platform = if needs_platform(one, names) { self.platform.as_deref() } else { None };
-            build(one, platform).await.map_err(failed)?;
-            for name in names {
-                let id = image_id(name).await;
-                let id = id.ok_or_else(|| failed(BuildError::NotLoaded(name.clone())))?;
-                ids.insert(name.clone(), id);
-            }
+        for (name, service) in &build.service_contexts {
+            let needed = builds.iter().find(|other| other.services.contains(&service.as_str()));
+            command.args(
+                needed.map(|it| format!("--build-context={name}=docker-image://{}", it.result)),
+            );
         }
-        Ok(ids)
-    }
-
-    /// With the bytes that were sent.
-    async fn upload_all(
-        &self,
-        ids: &BTreeMap<String, String>,
-        submission: Submission<'_>,
-        context: &Context,
-    ) -> Result<(Vec<ImagePush>, u64), Failure> {
-        let project = &self.project();
-        let (mut pushes, mut sent) = (Vec::new(), 0);
-        for (name, id) in ids {
-            let failure = match self.upload(name, id, project, context).await {
-                Ok((push, bytes)) => {
-                    pushes.push(push);
-                    sent += bytes;
-                    continue;
-                }
-                Err(failure) => failure,
-            };
-            // Nodes would prefer the image of the earlier push to their own.
-            if self.targets.names.contains(name) {
-                return Err(failure);
-            }
-            let names = BTreeSet::from([name.clone()]);
-            let checked = check_builds(&names, self.can_push(), submission, context).await;
-            if !checked.is_ok_and(|built| built.are_on_nodes()) {
-                return Err(failure);
-            }
-            warn(&format!("image {name} is not pushed, but its nodes have it: {failure}"));
+        let failed =
+            |why| Failure::failed(printable(&format!("services.{}.build: {why}", build.service)));
+        run_builder(command, build).await.map_err(failed)?;
+        for tag in tags {
+            let tagged = docker(&["tag", result, tag]).await;
+            tagged.ok_or_else(|| failed(BuildError::NotLoaded((*tag).to_owned())))?;
         }
-        Ok((pushes, sent))
     }
+    Ok(())
+}
 
-    /// Sends the layers of an image, and returns the push that has yet to set its name, and their size.
-    async fn upload(
-        &self,
-        name: &str,
-        id: &str,
-        project: &ProjectWrite,
-        context: &Context,
-    ) -> Result<(ImagePush, u64), Failure> {
-        let image = save(id, name).await?;
-        let platforms = &self.targets.platforms;
+/// Returns the pushes that have yet to set their names, and the bytes that were sent.
+async fn upload_all(
+    application: &Application,
+    builds: &[SharedBuild<'_>],
+    used: &BTreeSet<String>,
+    platforms: &[String],
+    context: &Context,
+) -> Result<(Vec<ImagePush>, u64), Failure> {
+    let project = &ProjectWrite { project: Some(application.project.to_string()) };
+    let mut pushes = BTreeMap::new();
+    let mut sent = 0;
+    for one in builds {
+        let names = &BTreeSet::from_iter(one.tags.iter().map(|tag| normalized(tag))) & used;
+        let Some(name) = names.first() else { continue };
+        let image = save(&one.result, &one.result).await?;
         if !platforms.is_empty() && !image.configs.keys().any(|own| platforms.contains(own)) {
             let what = format!(
                 "image {name} was built for {}, and the nodes have {}; set platform beside build",
                 Vec::from_iter(image.configs.into_keys()).join(", "),
                 platforms.join(", ")
             );
-            let push = push_command(&self.application.project, name);
+            let push = push_command(&application.project, name);
             let hint = format!("for nodes that join later: {push}, then orch run without --build");
             return Err(Failure::failed(printable(&what)).hint(hint));
         }
         let push = Push { name, image, project, context };
-        let (_, sent) = push.upload_missing().await?;
-        Ok((push.request(), sent))
+        sent += push.upload_missing().await?.1;
+        let configs = Vec::from_iter(push.request().configs.into_iter().map(without_inline_cache));
+        for name in &names {
+            pushes.insert(name.clone(), ImagePush { name: name.clone(), configs: configs.clone() });
+        }
+    }
+    Ok((pushes.into_values().collect(), sent))
+}
+
+/// `cache_to: type=inline` writes into the config what differs between equal builds, and only a
+/// registry's clients read.
+fn without_inline_cache(config: String) -> String {
+    let mut fields: Map<String, Value> = serde_json::from_str(&config).unwrap_or_default();
+    match fields.remove("moby.buildkit.cache.v0") {
+        Some(_) => Value::from(fields).to_string(),
+        None => config,
     }
 }
 
-/// Runs work that changes no job, until Ctrl-C.
-async fn run_step<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    let result = tokio::select! {
-        result = work => result,
-        _ = tokio::signal::ctrl_c() => Err(Failure::new(Exit::INTERRUPTED, "interrupted")),
-    };
-    result.map_err(|mut failure| {
-        failure.message.push_str("; no job was changed");
-        failure
-    })
+/// Says that `orch plan` has built nothing.
+pub(crate) fn note_unplanned_builds(application: &Application) {
+    let services = Vec::from_iter(application.builds.iter().map(|build| build.service.as_str()));
+    if !services.is_empty() {
+        note(&printable(&format!("not built yet: {}; orch run builds first", services.join(", "))));
+    }
+    let jobs = Vec::from_iter(application.unbuilt.iter().map(|image| image.job.as_str()));
+    if !jobs.is_empty() {
+        note(&printable(&format!(
+            "not built: {}; new code needs orch run --build",
+            jobs.join(", ")
+        )));
+    }
 }
 
-fn needs_platform(build: &Build, pushed_names: &[String]) -> bool {
-    !pushed_names.is_empty() && !build.options.iter().any(|one| one.starts_with("--platform="))
-}
-
-/// The names of a build to push, of those that jobs use. One with a slash belongs to a registry.
-fn pushed_names(
-    build: &Build,
-    used: &BTreeSet<String>,
+/// Says which services with `build` run an image that was not built now, and from which commit that
+/// is. `submitted` are the jobs as the cluster has taken them.
+pub(crate) fn note_unbuilt(
+    application: &Application,
     targets: &ImageTargets,
-) -> Result<Vec<String>, Failure> {
-    let mut names = Vec::new();
-    for tag in &build.tags {
-        let name = normalized(tag);
-        // Nodes would prefer the image of the earlier push to their own.
-        let was_pushed = targets.names.contains(&name);
-        let is_wanted = was_pushed || !(targets.is_dev || tag.contains('/'));
-        if !is_wanted || !used.contains(&name) || names.contains(&name) {
-            continue;
-        }
-        match &targets.refusal {
-            None => names.push(name),
-            Some(why) if was_pushed => {
-                let what = format!(
-                    "services.{}.build: nodes run the pushed image {name}, which can't be \
-                     replaced: {why}; nothing was changed",
-                    build.service
-                );
-                return Err(Failure::new(Exit::REFUSED, printable(&what)));
+    submitted: &[SubmittedJob],
+) {
+    let tags = application.builds.iter().flat_map(|build| &build.tags);
+    let built = BTreeSet::from_iter(tags.map(|tag| normalized(tag)));
+    let mut by_origin = BTreeMap::<_, Vec<&str>>::new();
+    let mut is_new = false;
+    for image in application.unbuilt.iter().filter(|it| !built.contains(&normalized(&it.name))) {
+        let name = normalized(&image.name);
+        let origin = match targets.commits.get(&name) {
+            Some(commit) => format!("the image of {commit}"),
+            None if targets.names.contains(&name) => {
+                "a pushed image of an unknown commit".to_owned()
             }
-            Some(_) => {}
-        }
+            None if image.is_named => "the image of a registry or a node".to_owned(),
+            None => "a node's own image".to_owned(),
+        };
+        by_origin.entry(origin).or_default().push(&image.job);
+        let mut own = submitted.iter().filter(|job| job.job == image.job);
+        is_new |= own.any(|job| {
+            job.version == 1 && job.changed
+                || !job.image_changes.is_empty()
+                || job.changes.iter().any(|change| change.field == "image")
+        });
     }
-    Ok(names)
+    if by_origin.is_empty() {
+        return;
+    }
+    let parts = by_origin.iter().map(|(origin, jobs)| format!("{origin} for {}", jobs.join(", ")));
+    let head = if is_new { "not built" } else { "no new code" };
+    let remedy = match &targets.refusal {
+        None => "to build this checkout: orch run --build".to_owned(),
+        Some(why) => format!("no build could be pushed: {why}"),
+    };
+    note(&printable(&format!("{head}: {}; {remedy}", Vec::from_iter(parts).join("; "))));
 }
 
 /// The platform to build for; none if that is the builder's `own`.
@@ -295,15 +296,11 @@ fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
-async fn build(build: &Build, platform: Option<&str>) -> Result<(), BuildError> {
-    let mut command = Command::new("docker");
-    command.args(["build", "--force-rm"]).args(&build.options);
-    command.args(platform.map(|platform| format!("--platform={platform}")));
-    // Another builder would keep its result, and leave the names to the previous image.
-    if variable("BUILDX_BUILDER").is_some() && variable("DOCKER_BUILDKIT").as_deref() != Some("0") {
-        command.arg("--load");
-    }
-    command.args(build.tags.iter().map(|tag| format!("--tag={tag}")));
+async fn run_builder(mut command: Command, build: &Build) -> Result<(), BuildError> {
+    command.args(&build.options);
+    // An attestation has a time, so that an unchanged build would get another ID.
+    command.env("BUILDX_NO_DEFAULT_ATTESTATIONS", "1");
+    command.envs(build.variables.iter().map(|(name, value)| (name, OsStr::from_bytes(&value.0))));
     // Standard output is for the result of the run.
     command.stdin(Stdio::null()).stdout(std::io::stderr()).kill_on_drop(true);
     if let Some(text) = &build.dockerfile_inline {
@@ -334,26 +331,8 @@ fn temporary(text: &str) -> std::io::Result<std::fs::File> {
     Ok(file)
 }
 
-/// Points each tag back at its previous image, or removes it.
-async fn restore(before: BTreeMap<&String, Option<String>>) {
-    for (tag, id) in before {
-        let restored = match &id {
-            _ if image_id(tag).await == id => continue,
-            Some(id) => docker(&["tag", id, tag]).await,
-            None => docker(&["rmi", "--no-prune", tag]).await,
-        };
-        if restored.is_none() {
-            warn(&format!("image {tag} could not be set back, and is the new one"));
-        }
-    }
-}
-
-async fn image_id(tag: &str) -> Option<String> {
-    docker(&["image", "inspect", "--format", "{{.Id}}", tag]).await
-}
-
 /// The output of a command that has succeeded.
-pub(super) async fn docker(arguments: &[&str]) -> Option<String> {
+async fn docker(arguments: &[&str]) -> Option<String> {
     let done = Command::new("docker").args(arguments).output().await.ok()?;
     done.status.success().then(|| String::from_utf8_lossy(&done.stdout).trim().to_owned())
 }
@@ -369,29 +348,9 @@ mod tests {
             options: Vec::new(),
             context: "/srv".to_owned(),
             dockerfile_inline: None,
+            service_contexts: BTreeMap::new(),
+            variables: BTreeMap::new(),
         }
-    }
-
-    #[test]
-    fn used_names_without_a_slash_and_those_pushed_before_are_pushed() {
-        let build = service(&["app", "app:latest", "unused", "team/app:1"]);
-        let used = BTreeSet::from(["app:latest", "team/app:1"].map(str::to_owned));
-        let names = |is_dev: bool, refusal: Option<&str>, before: &[&str]| {
-            let targets = ImageTargets {
-                platforms: Vec::new(),
-                is_dev,
-                refusal: refusal.map(str::to_owned),
-                names: before.iter().map(ToString::to_string).collect(),
-            };
-            pushed_names(&build, &used, &targets).map(|names| names.join(" "))
-        };
-        assert_eq!(names(false, None, &[]).unwrap(), "app:latest");
-        assert_eq!(names(false, None, &["team/app:1"]).unwrap(), "app:latest team/app:1");
-        assert_eq!(names(true, None, &[]).unwrap(), "");
-        assert_eq!(names(true, None, &["app:latest"]).unwrap(), "app:latest");
-        assert_eq!(names(false, Some("no permission"), &[]).unwrap(), "");
-        let refused = names(false, Some("no permission"), &["app:latest"]).unwrap_err();
-        assert!(refused.message.contains("no permission"), "{refused}");
     }
 
     #[test]

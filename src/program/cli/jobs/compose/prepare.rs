@@ -5,49 +5,34 @@ use std::collections::BTreeSet;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use super::build::Builds;
-use super::build_check::{BuiltImages, check_builds};
+use super::build::build_and_upload;
 use super::spec_of;
 use crate::common::context::Context;
 use crate::common::failure::{Exit, Failure};
 use crate::jobfile::compose::Application;
-use crate::jobs::submit::{Attachments, Submission};
+use crate::jobs::job_file::JobFile;
+use crate::jobs::submit::Attachments;
 use crate::model::configuration::secret::SecretId;
-use crate::model::images::image::normalized;
 use crate::model::name::JobId;
-
-/// The results of [`prepare`].
-#[derive(Default)]
-pub(crate) struct Prepared {
-    pub(crate) attachments: Attachments,
-    /// The images that were built and not pushed.
-    pub(crate) built: BuiltImages,
-}
+use crate::view::images::ImageTargets;
 
 /// Builds images, and uploads their layers. Nothing that runs is changed.
 pub(crate) async fn prepare(
     application: &Application,
-    submission: Submission<'_>,
-    detach: bool,
+    files: &[JobFile],
+    targets: &ImageTargets,
     context: &Context,
-) -> Result<Prepared, Failure> {
-    let builds = Builds::select(application, submission, context).await?;
-    let pushes = builds.run(submission, context).await?;
-    let tags = application.builds.iter().flat_map(|build| &build.tags);
-    let mut unpushed = BTreeSet::from_iter(tags.map(|tag| normalized(tag)));
-    unpushed.retain(|name| pushes.iter().all(|push| push.name != *name));
+) -> Result<Attachments, Failure> {
+    let pushes = build_and_upload(application, files, targets, context).await?;
     let mut attachments = Attachments::default();
     if !pushes.is_empty() {
         attachments.images.insert(application.project.to_string(), pushes);
     }
-    let submission = Submission { attachments: &attachments, ..submission };
-    let mut built = check_builds(&unpushed, builds.can_push(), submission, context).await?;
-    built.require_check(detach, context).await?;
     for (name, value) in &application.secrets {
         let id = SecretId { project: application.project.clone(), name: name.clone() };
         attachments.secrets.insert(id.to_string(), STANDARD.encode(&value.0));
     }
-    Ok(Prepared { attachments, built })
+    Ok(attachments)
 }
 
 /// Refuses to leave a service out whose network has another name now. Only the files show that.

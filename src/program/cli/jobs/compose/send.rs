@@ -9,19 +9,19 @@ use crate::jobfile::FileListing;
 /// Files and directories that are listed below one path. Internal.
 const ENTRIES_MAX: usize = 4096;
 
-/// The files at or below a path.
-pub(crate) fn list_files(path: &Path) -> FileListing {
+/// The files at or below a path, without those at or below the relative paths in `hidden`.
+pub(crate) fn list_files(path: &Path, hidden: &[&str]) -> FileListing {
     if path.symlink_metadata().is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
         return FileListing::Missing;
     }
-    match walk(path) {
+    match walk(path, hidden) {
         Ok(files) => FileListing::Files(files),
         Err(error) => FileListing::Unreadable(error.to_string()),
     }
 }
 
 /// Follows only links that stay in the directory: a container would not see the targets of others.
-fn walk(path: &Path) -> io::Result<Vec<(String, bool)>> {
+fn walk(path: &Path, hidden: &[&str]) -> io::Result<Vec<(String, bool)>> {
     let root = path.canonicalize()?;
     let mut files = Vec::new();
     let mut pending = vec![(root.clone(), String::new())];
@@ -48,7 +48,9 @@ fn walk(path: &Path) -> io::Result<Vec<(String, bool)>> {
             let entry = entry?;
             entries += 1;
             if entries > ENTRIES_MAX {
-                return Err(io::Error::other(format!("it has more than {ENTRIES_MAX} files")));
+                return Err(io::Error::other(format!(
+                    "it has more than {ENTRIES_MAX} files; put them into the image"
+                )));
             }
             let Ok(own) = entry.file_name().into_string() else {
                 return Err(refuse("has a file whose name is not UTF-8; rename that"));
@@ -56,7 +58,7 @@ fn walk(path: &Path) -> io::Result<Vec<(String, bool)>> {
             let inner = if name.is_empty() { own } else { format!("{name}/{own}") };
             if entry.file_name() == ".git" {
                 files.push((inner, false));
-            } else {
+            } else if !hidden.contains(&inner.as_str()) {
                 pending.push((entry.path(), inner));
             }
         }
@@ -119,24 +121,28 @@ mod tests {
     fn files_are_listed_without_leaving_their_directory() {
         let top = tempfile::tempdir().unwrap();
         let conf = top.path().join("conf");
-        assert_eq!(list_files(&conf), FileListing::Missing);
+        assert_eq!(list_files(&conf, &[]), FileListing::Missing);
         std::fs::create_dir_all(conf.join("a")).unwrap();
-        assert_eq!(list_files(&conf.join("a")), FileListing::Files(Vec::new()));
+        assert_eq!(list_files(&conf.join("a"), &[]), FileListing::Files(Vec::new()));
         std::fs::create_dir_all(conf.join(".git/objects")).unwrap();
         let no_files = vec![(".git".to_owned(), false), ("a/".to_owned(), false)];
-        assert_eq!(list_files(&conf), FileListing::Files(no_files));
+        assert_eq!(list_files(&conf, &[]), FileListing::Files(no_files));
         std::fs::remove_dir_all(conf.join(".git")).unwrap();
         std::fs::write(conf.join("a/run"), "x").unwrap();
         std::fs::set_permissions(conf.join("a/run"), std::fs::Permissions::from_mode(0o700))
             .unwrap();
         std::os::unix::fs::symlink("a/run", conf.join("b")).unwrap();
         let both = vec![("a/run".to_owned(), true), ("b".to_owned(), true)];
-        assert_eq!(list_files(&conf), FileListing::Files(both));
-        assert_eq!(list_files(&conf.join("b")), FileListing::Files(vec![(String::new(), true)]));
+        assert_eq!(list_files(&conf, &[]), FileListing::Files(both));
+        assert_eq!(
+            list_files(&conf.join("b"), &[]),
+            FileListing::Files(vec![(String::new(), true)])
+        );
+        assert_eq!(list_files(&conf, &["a"]), FileListing::Files(vec![("b".to_owned(), true)]));
         std::fs::write(top.path().join("key"), "x").unwrap();
         for target in ["../key", "nothing", "."] {
             std::os::unix::fs::symlink(target, conf.join("c")).unwrap();
-            assert!(matches!(list_files(&conf), FileListing::Unreadable(_)), "{target}");
+            assert!(matches!(list_files(&conf, &[]), FileListing::Unreadable(_)), "{target}");
             std::fs::remove_file(conf.join("c")).unwrap();
         }
     }

@@ -21,7 +21,7 @@ impl Checkout {
             |names: &[&str]| Vec::from_iter(names.iter().map(|name| self.0.path().join(name)));
         let flags = ComposeFlags {
             files: FileFlags { env_file: paths(env_files), several_projects: false },
-            send_files: true,
+            send_files: Some(true),
             ..ComposeFlags::default()
         };
         read_all(&paths(files), &ProjectFlag { project: Some("staging".parse().unwrap()) }, &flags)

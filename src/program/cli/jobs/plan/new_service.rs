@@ -25,9 +25,10 @@ const COMPOSE_FIELDS: [&str; 7] = [
 ];
 
 /// What a Compose service gets without a key, or with `restart: always`.
-const COMPOSE_DEFAULTS: [(&str, &str); 15] = [
+const COMPOSE_DEFAULTS: [(&str, &str); 16] = [
     ("cpu_shares", "1024"),
     ("replicas", "1"),
+    ("replicas_owner", "scale"),
     ("networks", r#"["default"]"#),
     ("restart.attempts", "3"),
     ("restart.within", "5m"),

@@ -1,11 +1,13 @@
 //! A Compose file in a release, for clients that can't translate it, such as the console.
 
 use crate::control::{Context, Problem};
+use crate::images::list::cluster_facts;
 use crate::jobfile::compose::pasted::{self, PastedFile};
-use crate::jobfile::compose::{ComposeFile, is_compose};
+use crate::jobfile::compose::{ClusterFacts, ComposeFile, is_compose};
 use crate::jobs::submit::invalid;
 use crate::limits::JOB_FILE_BYTES_MAX;
 use crate::model::jobs::job::{JobSpec, VolumeSource};
+use crate::model::name::ProjectName;
 use crate::model::values::text::decode_lossy;
 use crate::view::deployments::release::ReleaseFile;
 
@@ -24,9 +26,14 @@ pub(super) async fn read(
         )));
     }
     let file = file.clone();
-    let translated = context.work.parse(bytes, move || translate(file)).await??;
-    let Some(mut found) = translated else { return Ok(None) };
     let state = context.newest().await?.state;
+    let facts_of = {
+        let state = state.clone();
+        let is_dev = context.is_dev;
+        move |project| Some(cluster_facts(&state, &project, is_dev))
+    };
+    let translated = context.work.parse(bytes, move || translate(file, facts_of)).await??;
+    let Some(mut found) = translated else { return Ok(None) };
     for job in &mut found.application.jobs {
         if let Some(stored) = state.job(&job.id()) {
             keep_guards(job, stored.spec());
@@ -35,11 +42,14 @@ pub(super) async fn read(
     Ok(Some(found))
 }
 
-fn translate(file: ReleaseFile) -> Result<Option<PastedFile>, Problem> {
+fn translate(
+    file: ReleaseFile,
+    facts_of: impl FnOnce(ProjectName) -> Option<ClusterFacts>,
+) -> Result<Option<PastedFile>, Problem> {
     let ReleaseFile { name, text, variables, .. } = file;
     let text = decode_lossy(text.as_bytes()).into_owned();
     if is_compose(&text) {
-        let found = pasted::read(ComposeFile { name, text }, variables);
+        let found = pasted::read(ComposeFile { name, text }, variables, facts_of);
         return found.map(Some).map_err(|problems| invalid("Compose", problems));
     }
     if variables.is_some() {
@@ -83,7 +93,7 @@ mod tests {
     fn a_guarded_file_stays_so() {
         let text = "name: shop\nservices: { a: { image: x, volumes: ['/a.conf:/1', '/data:/2'] } }";
         let file = ComposeFile { name: "pasted".to_owned(), text: text.to_owned() };
-        let mut job = pasted::read(file, None).unwrap().application.jobs.remove(0);
+        let mut job = pasted::read(file, None, |_| None).unwrap().application.jobs.remove(0);
         let mut stored = job.clone();
         stored.tasks[0].options.mounts.get_mut("/1").unwrap().create = Some("/a.conf".to_owned());
         stored.tasks[0].options.mounts.get_mut("/2").unwrap().is_file = true;

@@ -18,10 +18,11 @@ use crate::model::access::{Kind, Permission, Verb};
 use crate::model::deployments::release::{Release, ReleaseId};
 use crate::model::name::{JobId, JobName};
 use crate::model::time::Timestamp;
+use crate::model::values::work::WorkMeter;
 use crate::query::admission::check_return;
 use crate::query::sources::source;
 use crate::query::volumes::submission::of_redeployment;
-use crate::state::deployments::releases::{ReleaseChange, UndoPlan};
+use crate::state::deployments::releases::{ReleaseChange, Undo, UndoPlan};
 use crate::state::{Rejected, Reply, State as ClusterState};
 use crate::view::deployments::release::{UndoReply, UndoRequest, UndoReturn};
 use crate::view::jobs::follow::{Follow, FollowedRelease};
@@ -33,7 +34,7 @@ const NOTE: &str = "data and secrets stay as they are: no migration is run or re
 
 /// Undoes a release, as a new one: the jobs that it has changed or stopped return to their earlier
 /// versions, and those that it has added stop last. No batch job runs; data and secrets stay as they
-/// are.
+/// are. With `to`, the application returns to this release instead.
 #[utoipa::path(
     post, path = "/v1/releases/{number}/undo", tag = "releases",
     params(("number" = u64, Path, description = "The release's number"), ProjectWrite, WriteHeaders),
@@ -50,28 +51,40 @@ pub(super) async fn undo_release(
 ) -> Result<Json<UndoReply>, ProblemResponse> {
     let id = ReleaseId { project: project(query.project.as_deref())?, number };
     let dry_run = ask.dry_run.then_some(true);
-    caller.audit.describe(json!({ "project": id.project, "undoes": number, "dry_run": dry_run }));
+    let key_of_number = if ask.to { "returns_to" } else { "undoes" };
+    caller
+        .audit
+        .describe(json!({ "project": id.project, key_of_number: number, "dry_run": dry_run }));
     needs_some(&caller, Verb::Control, &id.project)?;
     let except: Result<BTreeSet<_>, _> =
         ask.except.iter().map(|name| name.parse::<JobName>()).collect();
     let except = except.map_err(|error| Problem::invalid(format!("except: {error}")))?;
     let state = context.newest().await?.state;
-    let undone = state.releases().get(&id).cloned().ok_or_else(|| not_found(&id))?;
+    let named = state.releases().get(&id).ok_or_else(|| not_found(&id))?;
+    let undo = if ask.to {
+        // A refusal may name any of its jobs.
+        check_control(&caller, named, named.members.keys().collect(), &except)?;
+        state.return_to(&id, &except, &WorkMeter::unlimited())
+    } else {
+        state.undo_of(&id)
+    };
+    let undo = undo.map_err(|why| Problem::from(Rejected::from(why)))?;
+    let undone = &undo.changes;
     let preview = {
         let caller = caller.clone();
         let state = state.clone();
-        let undone = undone.clone();
+        let undo = undo.clone();
         let except = except.clone();
         let accepts_empty = ask.accept_empty;
         let now = context.consensus.state_time();
         let timeout = ("the plan", "try again when the server is less busy");
         work_queues::read(&context.work.dry_runs, timeout, move |_| {
-            check_permissions(&caller, &state, &undone, &except)?;
-            let plan = state.preview_undo(&undone.id, &except).map_err(Rejected::from);
+            check_permissions(&caller, &state, &undo.changes, &except)?;
+            let plan = state.preview_undo(&undo, &except).map_err(Rejected::from);
             if let Ok(plan) = &plan {
                 check_return(&state, &plan.specs(), accepts_empty)?;
             }
-            Ok(plan.map(|plan| describe(&caller, &state, now, &undone.id, &plan)))
+            Ok(plan.map(|plan| describe(&caller, &state, now, &undo, &plan)))
         })
         .await?
     };
@@ -84,8 +97,13 @@ pub(super) async fn undo_release(
         return Ok(Json(preview.map_err(Problem::from)?));
     }
     // Apply decides: a retry gets its first reply, although nothing is left to undo by now.
-    let mut reply = preview.unwrap_or_else(|_| empty_reply(&id));
-    let change = ReleaseChange::Undo { release: id, except, by: caller.name().to_owned() };
+    let mut reply = preview.unwrap_or_else(|_| empty_reply(&undo));
+    let by = caller.name().to_owned();
+    let change = if ask.to {
+        ReleaseChange::Return { release: id, except, by }
+    } else {
+        ReleaseChange::Undo { release: id, except, by }
+    };
     let Reply::Release(applied) = context.propose(&caller, key, change.into()).await?.reply else {
         return Err(Problem::internal("unexpected reply from the state machine (bug)").into());
     };
@@ -119,6 +137,28 @@ pub(super) async fn undo_release(
     Ok(Json(reply))
 }
 
+/// Checks that the caller controls these jobs of a release.
+fn check_control(
+    caller: &Caller,
+    release: &Release,
+    names: Vec<&JobName>,
+    except: &BTreeSet<JobName>,
+) -> Result<(), Problem> {
+    let project = Some(&release.id.project);
+    let control = Permission::new(Verb::Control, Kind::Job);
+    let may_know = |name: &JobName| {
+        may_read(caller, &release.id.job(name))
+            || caller.may_on(control, project, Some(name.as_str()))
+    };
+    if !names.iter().any(|name| may_know(name)) && !caller.may(control, project) {
+        return Err(not_found(&release.id));
+    }
+    for name in names.into_iter().filter(|name| !except.contains(*name)) {
+        caller.needs_on(control, project, may_know(name).then(|| name.as_str()))?;
+    }
+    Ok(())
+}
+
 /// Checks each job that the undo may change, whatever happens until it is applied.
 fn check_permissions(
     caller: &Caller,
@@ -127,19 +167,8 @@ fn check_permissions(
     except: &BTreeSet<JobName>,
 ) -> Result<(), Problem> {
     let project = Some(&release.id.project);
-    let control = Permission::new(Verb::Control, Kind::Job);
-    let may_know = |id: &JobId| {
-        may_read(caller, id) || caller.may_on(control, project, Some(id.name.as_str()))
-    };
-    let is_known = release.names().any(|name| may_know(&release.id.job(name)));
-    if !is_known && !caller.may(control, project) {
-        return Err(not_found(&release.id));
-    }
     // A refusal of the undo may name any of these, also one that was purged.
-    for name in release.names().filter(|name| !except.contains(*name)) {
-        let shown = may_know(&release.id.job(name)).then(|| name.as_str());
-        caller.needs_on(control, project, shown)?;
-    }
+    check_control(caller, release, release.names().collect(), except)?;
     if caller.token()?.is_none() {
         return Ok(());
     }
@@ -163,10 +192,11 @@ fn check_permissions(
     Ok(())
 }
 
-fn empty_reply(id: &ReleaseId) -> UndoReply {
+fn empty_reply(undo: &Undo) -> UndoReply {
+    let id = &undo.changes.id;
     UndoReply {
         project: id.project.to_string(),
-        undoes: id.number,
+        undoes: undo.undoes().unwrap_or(id.number),
         release: None,
         returns: Vec::new(),
         stops: Vec::new(),
@@ -181,15 +211,16 @@ fn describe(
     caller: &Caller,
     state: &ClusterState,
     now: Timestamp,
-    id: &ReleaseId,
+    undo: &Undo,
     plan: &UndoPlan,
 ) -> UndoReply {
     let names = |jobs: &[JobId]| Vec::from_iter(jobs.iter().map(|job| job.name.to_string()));
     let mut reply = UndoReply {
         stops: names(&plan.stops),
         unchanged: names(&plan.unchanged),
-        ..empty_reply(id)
+        ..empty_reply(undo)
     };
+    let upgraded = state.upgraded_services(&undo.changes);
     for target in &plan.returns {
         let job = &target.job;
         let to = target.to;
@@ -199,6 +230,19 @@ fn describe(
             to,
             version: None,
         });
+        let is_running = state.job(job).is_some_and(|known| !known.stopped);
+        if is_running && state.live_release(job).is_some() && state.release_of(job).is_none() {
+            reply
+                .warnings
+                .push(format!("job {job} was changed outside releases, and loses that change"));
+        }
+        if upgraded.contains(&job.name) {
+            reply.warnings.push(format!(
+                "job {job} returns to an image that may no longer read its data; to keep it as it \
+                 is, add --except {}",
+                job.name
+            ));
+        }
         if let Some(secret) = &target.changed_secret {
             reply.warnings.push(format!(
                 "job {job}: secret {secret} has changed since version {to}, which gets the current \

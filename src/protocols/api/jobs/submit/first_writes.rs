@@ -19,6 +19,7 @@ use crate::model::access::{Kind, Permission, Verb};
 use crate::model::configuration::secret::SecretId;
 use crate::model::images::pushed::PushedImage;
 use crate::model::name::ProjectName;
+use crate::model::values::checkout::Checkout;
 use crate::state::configuration::secrets::SecretChange;
 use crate::state::configuration::value_changes::ValueId;
 use crate::state::{Command, Stamp, State};
@@ -51,6 +52,7 @@ impl FirstWrites {
         caller: &Caller,
         secrets: BTreeMap<String, String>,
         images: BTreeMap<String, Vec<ImagePush>>,
+        checkout: Option<Arc<Checkout>>,
         bytes: usize,
     ) -> Result<Self, Problem> {
         let mut all = Self::default();
@@ -75,7 +77,8 @@ impl FirstWrites {
                 project.parse().map_err(|why| Problem::invalid(format!("images: {why}")))?;
             caller.needs(Permission::new(Verb::Write, Kind::Images), Some(&project))?;
             for push in pushes {
-                let prepared = prepare_push(context, caller, &project, push, bytes).await?;
+                let prepared =
+                    prepare_push(context, caller, &project, push, checkout.clone(), bytes).await?;
                 all.commands.push(prepared.command.clone());
                 all.images.push(prepared);
             }
@@ -90,6 +93,15 @@ impl FirstWrites {
     /// The images by their names.
     pub(crate) fn pushed(&self) -> Vec<(String, PushedImage)> {
         self.images.iter().map(|push| (push.reply.name.clone(), push.image.clone())).collect()
+    }
+
+    /// The same for each project.
+    pub(crate) fn built(&self) -> BTreeMap<ProjectName, BTreeMap<String, PushedImage>> {
+        let mut built = BTreeMap::<_, BTreeMap<_, _>>::new();
+        for PreparedPush { project, reply, image, .. } in &self.images {
+            built.entry(project.clone()).or_default().insert(reply.name.clone(), image.clone());
+        }
+        built
     }
 
     /// The state as it would be after them.

@@ -8,7 +8,7 @@ use crate::control::admission::{AdmittedJob, scan};
 use crate::control::{Caller, Context, Problem};
 use crate::jobs::withdrawals;
 use crate::limits::{IDEMPOTENCY_KEY_CHARS_MAX, REQUEST_BYTES_MAX};
-use crate::model::deployments::release::ReleaseId;
+use crate::model::deployments::release::{NoUndo, ReleaseId};
 use crate::model::jobs::dependency::topological_ranks;
 use crate::model::jobs::job::JobSpec;
 use crate::model::name::JobId;
@@ -24,7 +24,14 @@ impl JobSubmission {
     /// The command that submits `specs`, its jobs, as a release; none if it is too large.
     pub(crate) fn release_command(&self, specs: Vec<Arc<JobSpec>>, by: &str) -> Option<Command> {
         let removes = self.removes.iter().cloned().collect();
-        let submission = ReleaseSubmission { specs, removes, atomic: self.atomic, by: by.into() };
+        let atomic = self.atomic == Some(true);
+        let mut submission =
+            ReleaseSubmission { specs, removes, atomic, by: by.into(), ..Default::default() };
+        if self.is_whole {
+            submission.undoes_by_default = self.atomic.is_none();
+            submission.checkout.clone_from(&self.checkout);
+            submission.built = self.first.built();
+        }
         let command = Command::from(ReleaseChange::Submit(submission));
         let bytes = codec::to_bytes(&command).ok()?;
         (bytes.len() + ENVELOPE_BYTES <= REQUEST_BYTES_MAX).then_some(command)
@@ -35,7 +42,7 @@ impl JobSubmission {
     /// # Errors
     /// It is atomic.
     pub(crate) fn without_release(&self) -> Result<String, Problem> {
-        if self.atomic {
+        if self.atomic == Some(true) {
             return Err(Problem::invalid(
                 "these jobs are too many or too large for an atomic release; split them, or run \
                  them without atomic; nothing was changed",
@@ -155,7 +162,20 @@ impl JobProposal<'_> {
         for (project, number) in numbers {
             let id = ReleaseId { project, number };
             let created = reply.releases.contains(&id);
-            if self.submission.atomic && state.releases().get(&id).is_some_and(|one| !one.atomic) {
+            let record = state.releases().get(&id);
+            if let Some(why @ (NoUndo::ChangedNetwork | NoUndo::SeveralProjects)) =
+                record.and_then(|one| one.no_undo)
+            {
+                let why = why.in_words();
+                proposed
+                    .warnings
+                    .push(format!("release {id} is not undone if it fails, because {why}"));
+            } else if self.submission.atomic.is_none() && !self.submission.is_whole && created {
+                proposed.warnings.push(format!(
+                    "release {id} is not undone if it fails, because not all servers are upgraded"
+                ));
+            } else if self.submission.atomic == Some(true) && record.is_some_and(|one| !one.atomic)
+            {
                 proposed.warnings.push(format!(
                     "nothing has changed, and release {number} continues; it is not atomic, so a \
                      failure does not undo it"

@@ -28,6 +28,7 @@ fn push(s: &mut Scenario, content: &str) -> BlobDigest {
     let manifest = ImageManifest { platform, layers: vec![layer], declared: Default::default() };
     let images = vec![(config, manifest)];
     s.apply(Command::ChangeImages(ImageChange::Put {
+        checkout: None,
         project: project(),
         name: "app:1".into(),
         images,

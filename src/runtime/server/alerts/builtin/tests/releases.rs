@@ -49,7 +49,7 @@ fn a_refused_undo_fires_until_the_rest_is_undone() {
     // A purged job can't return.
     scenario.apply(Command::StopJob { job: web(), purge: true });
     let deployment = scenario.state.deployments().find(|one| one.job != web()).unwrap().id;
-    scenario.apply(Command::FailDeployment { deployment, reason: Reason::Aborted, revert: false });
+    scenario.apply(Command::FailDeployment { deployment, reason: Reason::Aborted, revert: true });
     let id = ReleaseId { project: web().project, number: 1 };
     scenario.apply(ReleaseChange::End(id.clone()).into());
     assert_eq!(scenario.fires(RULE).label("orch_job"), "site");
