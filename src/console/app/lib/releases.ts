@@ -35,7 +35,9 @@ export function changes({ jobs, removals, hidden }: Release): string {
 
 /** The short ID and the subject of its commit; empty if it has none. */
 export function commitLine({ commit }: Release): string {
-  return commit ? `${commit.id.slice(0, 8)}${commit.modified ? '+changes' : ''} ${commit.subject}` : '';
+  return commit
+    ? `${commit.id.slice(0, 8)}${commit.modified ? '+changes' : ''} ${commit.subject}`
+    : '';
 }
 
 /** Whether something may be left to undo; the dry run decides. An undo can have left out jobs. */
