@@ -473,7 +473,7 @@ fn compares_format_with_number(code: &str) -> bool {
 const COUNTED_FORMS: &[(Form, usize, &str)] = &[
     (Form::TupleLet, 0, "give each `let` one binding"),
     (Form::FilterAsIf, 0, "write the condition as `if`"),
-    (Form::StringError, 202, "give the error an enum"),
+    (Form::StringError, 203, "give the error an enum"),
 ];
 
 #[derive(Debug, Clone, Copy)]

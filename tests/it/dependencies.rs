@@ -125,7 +125,7 @@ fn the_rollback_of_a_failed_migration_names_the_version_that_it_withdraws() {
         );
         let text =
             format!("job: migrate\ncommand: ['{migration}']\n---\n{}", sleeper("web", &rest));
-        cluster.orch(&["run", &cluster.job_file(&text)])
+        cluster.orch(&["run", "--atomic=false", &cluster.job_file(&text)])
     };
     cluster.run(&sleeper("db", "replicas: 1\nupdate: { min_healthy: 0s }\n"));
     release(1, "true").ok();

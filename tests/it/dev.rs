@@ -160,7 +160,7 @@ fn host_paths_are_those_below_the_directory_it_is_started_in() {
     ]);
     let file = elsewhere.path().join("compose.yaml").display().to_string();
     dev.orch(&["plan", &file, "-p", "develsewhere"]).ok().says(&["add --send-files"]);
-    dev.orch(&["plan", &file, "-p", "devnew"]).ok().says(&["sent with the job"]);
+    dev.orch(&["plan", &file, "-p", "devnew"]).code(1).says(&["add :ro to send them"]);
 
     // A stored version would create a directory where a file appears.
     let file = dev.directory.path().join("compose.yaml");

@@ -12,7 +12,7 @@ export async function releases(page, settings) {
   const link = page.getByRole('link', { name: settings.URL });
   await row(page, 'Services', /^web running 1 of 1 http/).waitFor();
   assert.equal(await link.getAttribute('href'), settings.URL);
-  await row(page, 'Releases', /^2 succeeded migrate, web, worker/).waitFor();
+  await row(page, 'Releases', /^2 live succeeded migrate, web, worker/).waitFor();
   const titles = await page.getByRole('main').getByRole('heading', { level: 2 }).allInnerTexts();
   assert.deepEqual(titles.slice(0, 2), ['Services', 'Releases']);
   assert.ok(!titles.includes('Quota'), `${titles}`);
@@ -25,7 +25,7 @@ export async function releases(page, settings) {
   await page.getByRole('definition').filter({ has: link }).waitFor();
   await page.goto('/ui/events');
   await page.getByRole('link', { name: 'release shop/3' }).first().click();
-  await row(page, 'Releases', /^3 undoes 2/).waitFor();
+  await row(page, 'Releases', /^3 live undoes 2/).waitFor();
   await submission(page);
   await viewer(page);
 }
@@ -45,7 +45,7 @@ async function undo(page) {
   await dialog.getByRole('alert').getByText('nothing').waitFor();
   await except.fill('');
   await button(dialog, 'Undo').click();
-  await row(page, 'Releases', /^3 undoes 2 succeeded/).waitFor();
+  await row(page, 'Releases', /^3 live undoes 2 succeeded/).waitFor();
   await row(page, 'Releases', /^2 undone by 3/).waitFor();
   await row(page, 'Services', /^worker/).waitFor({ state: 'detached' });
 }
@@ -56,7 +56,7 @@ async function submission(page) {
   await button(page, 'Plan').click();
   await button(page, 'Run 2 jobs').click();
   await page.getByText('release lab/1 started; submitted lab/a version 1, lab/b').waitFor();
-  await row(page, 'Releases', /^1 \w+ a, b/).waitFor();
+  await row(page, 'Releases', /^1 (live )?\w+ a, b/).waitFor();
 }
 
 /** The cluster has no tokens, so the reply of `whoami` is cut to what a viewer may do. */
@@ -65,6 +65,6 @@ async function viewer(page) {
   const permissions = who.permissions.filter((one) => one.startsWith('read:'));
   await page.route('**/v1/whoami', (route) => route.fulfill({ json: { ...who, permissions } }));
   await page.goto('/ui/projects/shop');
-  await row(page, 'Releases', /^3 undoes 2/).waitFor();
+  await row(page, 'Releases', /^3 live undoes 2/).waitFor();
   assert.equal(await page.getByRole('button', { name: /^Undo/ }).count(), 0);
 }

@@ -187,7 +187,7 @@ fn a_deploy_prints_no_secret_and_no_long_value() {
     };
     shell.write("good.yaml", &jobs("exit 0"));
     shell.write("bad.yaml", &jobs("exit 3"));
-    let lines = "echo zq7x-1 | orch secret put key; orch run good.yaml; ! orch run bad.yaml; orch status migrate";
+    let lines = "echo zq7x-1 | orch secret put key; orch run good.yaml; ! orch run bad.yaml --atomic=false; orch status migrate";
     let said = shell.run(lines).ok().says(&["migrate | with (hidden) and $LONG"]);
     assert!(said.stdout.contains("with (hidden) and $LONG"), "{said}");
     assert!(!(said.stdout.clone() + &said.stderr).contains(MARKER), "{said}");

@@ -26,10 +26,10 @@ const LIVE_SHOWN: usize = 10;
 /// The subcommands of `orch release`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
-  orch release ls                  the last releases of each project
-  orch release status 4 -p shop    where each job of a release stands
-  orch release undo -p shop        take back the newest release
-  orch release undo --to 4 -p shop return to release 4
+  orch release ls                    the last releases of each project
+  orch release status 4 -p shop      where each job of a release stands
+  orch release undo -p shop          take back the newest release
+  orch release undo --to 4 -p shop   return to release 4
 A release is one orch run of a Compose file or of several jobs; see orch help deployments.")]
 pub(crate) struct ReleaseArgs {
     #[command(subcommand)]

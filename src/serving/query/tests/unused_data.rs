@@ -662,7 +662,7 @@ fn sending_files_begins_and_ends_only_where_no_data_stays_behind() {
     let keys = format!("{SENDS} config: {{ /app.conf: debug }},");
     let mut cluster = Cluster::running(&compose_service("db", &keys, DATA));
     for name in ["db", "other"] {
-        assert!(refusal(&cluster, name, "", HOST_DATA).contains("runs with --send-files"));
+        assert!(refusal(&cluster, name, "", HOST_DATA).contains("sends its files"));
     }
     assert_eq!(refusal(&cluster, "db", SENDS, HOST_DATA), "");
     assert!(refusal(&cluster, "db", SENDS, "'shop.dir.a:/app.conf'").contains("checkout lacks"));
