@@ -181,6 +181,7 @@ fn check_stops(index: u64, before: &State, now: &State) {
     let is_up = |job: &Job| {
         let mut live = now.live_of(&job.spec().id());
         job.outcome == Some(JobOutcome::Complete)
+            || job.spec().workflow.is_some()
             || live.any(|alloc| alloc.available() && job.runs_current(alloc.version))
     };
     let host_port = |job: &Job| job.spec().ports().find_map(|port| port.host);

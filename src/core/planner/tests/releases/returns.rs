@@ -103,3 +103,13 @@ fn a_scaled_number_outlasts_files_without_one_and_returns_with_an_undo() {
     shop.settle();
     assert_eq!(shop.0.running("web").len(), 3);
 }
+
+#[test]
+fn a_job_that_was_to_leave_is_part_of_the_undo() {
+    let mut shop = Shop::new(2);
+    shop.deploy(vec![app("web", "a"), app("worker", "a")]);
+    let removal = ReleaseSubmission { removes: vec![id("web")], ..Default::default() };
+    shop.ship(vec![app("site", "b"), app("worker", "crash")], removal);
+    let members = Vec::from_iter(shop.release(3).members.keys().map(|name| name.as_str()));
+    assert_eq!(members, ["web", "worker"]);
+}

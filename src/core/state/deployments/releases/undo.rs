@@ -271,7 +271,7 @@ impl ApplyContext<'_> {
         if changes.members.is_empty() {
             return;
         }
-        let names = changes.members.keys().chain(release.jobs.keys()).cloned().collect();
+        let names = changes.members.keys().chain(changes.names()).cloned().collect();
         self.add_members(release, names);
         let is_target = |one: &&Arc<Release>| match undo.returns_to {
             Some(number) => one.id.number == number,
