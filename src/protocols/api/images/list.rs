@@ -1,13 +1,14 @@
 //! `GET /v1/images` and `GET /v1/images/targets`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::State;
 use axum::{Extension, Json};
 
 use crate::configuration::value_changes::may_read;
-use crate::control::admission::pushed_images_refusal;
-use crate::control::admission::sends_files_in;
+use crate::control::admission::{pushed_images_refusal, sends_files_in};
 use crate::control::{Caller, Context, Problem, blocking, project};
 use crate::http::extract::{ListScope, Params};
 use crate::http::reply::{Indexed, ProblemResponse};
@@ -28,6 +29,9 @@ use crate::view::query::{ListJobs, ProjectWrite};
 
 pub(crate) const ROUTES: &[Route] =
     &[route!(list_images, Read, Images, List), route!(read_image_targets, Token)];
+
+/// How long a request waits for the node of an `orch dev` that has just started.
+const DEV_NODE_WAIT: Duration = Duration::from_secs(10);
 
 /// Pushed images, by project and name, with one row for each platform.
 #[utoipa::path(
@@ -95,7 +99,7 @@ pub(super) async fn read_image_targets(
     if !may_submit && !caller.may_some(read, Some(&project)) {
         caller.needs(submit, Some(&project))?;
     }
-    let state = context.newest().await?.state;
+    let state = state_with_nodes(&context).await?;
     let allowed = check_pushable(&state, &project)
         .and_then(|()| caller.needs(Permission::new(Verb::Write, Kind::Images), Some(&project)));
     let facts = cluster_facts(&state, &project, context.is_dev);
@@ -130,6 +134,20 @@ pub(super) async fn read_image_targets(
         }
     }
     Ok(Json(targets))
+}
+
+/// The newest state, for [`cluster_facts`]. The API of `orch dev` answers a moment before its node
+/// has joined, and a file that is translated without that node would become other jobs.
+pub(crate) async fn state_with_nodes(context: &Context) -> Result<Arc<ClusterState>, Problem> {
+    if context.is_dev {
+        let mut views = context.consensus.views();
+        let joined = async { views.wait_for(|view| view.state.node_count() > 0).await.is_ok() };
+        if tokio::time::timeout(DEV_NODE_WAIT, joined).await != Ok(true) {
+            let detail = "the node of `orch dev` has not joined; the log of `orch dev` says why";
+            return Err(Problem::unavailable("agent_unreachable", detail));
+        }
+    }
+    Ok(context.newest().await?.state)
 }
 
 /// What decides how a Compose file for a project is translated, apart from its builds.

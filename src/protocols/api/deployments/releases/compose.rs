@@ -1,7 +1,7 @@
 //! A Compose file in a release, for clients that can't translate it, such as the console.
 
 use crate::control::{Context, Problem};
-use crate::images::list::cluster_facts;
+use crate::images::list::{cluster_facts, state_with_nodes};
 use crate::jobfile::compose::pasted::{self, PastedFile};
 use crate::jobfile::compose::{ClusterFacts, ComposeFile, is_compose};
 use crate::jobs::submit::invalid;
@@ -26,7 +26,7 @@ pub(super) async fn read(
         )));
     }
     let file = file.clone();
-    let state = context.newest().await?.state;
+    let state = state_with_nodes(context).await?;
     let facts_of = {
         let state = state.clone();
         let is_dev = context.is_dev;
