@@ -75,7 +75,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// What `scripts/test` runs. Each runs for at least 60 simulated seconds. The longest come first, so
 /// that all cores are busy until the end.
-const FIXED_SEEDS: &[u64] = &[7, 30, 10, 2, 3, 4, 14, 6, 21, 11, 16, 102, 9, 8];
+const FIXED_SEEDS: &[u64] = &[7, 30, 10, 2, 3, 4, 14, 6, 21, 11, 16, 100, 9, 8];
 /// Those of them that run twice, and must give the same trace.
 const REPEATED_SEEDS: [u64; 3] = [2, 7, 10];
 /// The simulated seconds of their storm.
