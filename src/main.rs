@@ -49,10 +49,10 @@ fn main() -> ExitCode {
         return ExitCode::from(u8::from(orch::agent::volumes::pause_guard::run(request).is_none()));
     }
     if let [_, command, dir] = &words[..]
-        && command == orch::agent::networks::dns_stand_in::COMMAND
+        && command == orch::agent::networks::stand_in::COMMAND
     {
         return ExitCode::from(u8::from(
-            orch::agent::networks::dns_stand_in::run(Path::new(dir)).is_err(),
+            orch::agent::networks::stand_in::run(Path::new(dir)).is_err(),
         ));
     }
     if std::process::id() == 1

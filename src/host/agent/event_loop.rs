@@ -33,7 +33,7 @@ use super::logs::store::TaskLogStore;
 use super::measurements::MeasurementLoop;
 use super::networks::overlay::NetworkFollower;
 use super::networks::service_dns::ServiceDns;
-use super::networks::{dns_stand_in, service_dns};
+use super::networks::{service_dns, stand_in};
 use super::runs::StepManager;
 use super::sandbox::Sandboxes;
 use super::secrets::SecretManager;
@@ -179,7 +179,7 @@ async fn run_agent(
         (events.clone(), from_event_loop),
         (usage, output.clone()),
     );
-    leader_link.network = network;
+    leader_link.network = network.clone();
     leader_link.registered = registered;
     let mut drain = SelfDrain::new(&config, agent_id, &env, leader_link.known_servers());
     let to_uninstall = if config.stop_work_on_exit { follower.clone() } else { None };
@@ -284,8 +284,9 @@ async fn run_agent(
     };
     let running = event_loop.run(inbox, drained.clone(), leader_link, linger);
     let ((), leaves_tasks) = tokio::join!(draining, running);
-    if leaves_tasks && let Some(names) = &runtimes.service_dns {
-        dns_stand_in::start(&names.dns, &data_dir).await;
+    if leaves_tasks {
+        let dns = runtimes.service_dns.as_ref().map(|names| &names.dns);
+        stand_in::start(dns, network.userspace_port(), &data_dir).await;
     }
     down.cancel();
     drop(runtimes.service_dns);

@@ -86,6 +86,28 @@ fn claim() -> io::Result<UnixDatagram> {
         .map_err(context("another agent on this host uses cluster networks"))
 }
 
+/// The tunnel in user space alone, between the routes and rules that an `Overlay` has left. As the
+/// kernel's tunnel without an agent, it keeps its peers and repairs nothing.
+pub struct DetachedTunnel {
+    _tunnel: UserspaceTunnel,
+}
+
+impl std::fmt::Debug for DetachedTunnel {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("DetachedTunnel")
+    }
+}
+
+impl DetachedTunnel {
+    /// Fails while an `Overlay` has the port or the device. Creates no device.
+    pub fn open(config: &Config, topology: &Topology) -> io::Result<Self> {
+        links::index(TUNNEL)?;
+        let mut tunnel = UserspaceTunnel::open(config)?;
+        tunnel.set_peers(&usable_peers(config, topology, &Connections::default()))?;
+        Ok(Self { _tunnel: tunnel })
+    }
+}
+
 /// The data path of this node. Dropping it leaves devices and rules for the next process.
 pub struct Overlay {
     range: Ipv4Net,
@@ -156,6 +178,12 @@ impl Overlay {
     /// The addresses of this node.
     pub fn block(&self) -> Ipv4Net {
         self.block
+    }
+
+    /// The UDP port of the tunnel, if it ends with this process.
+    pub fn userspace_port(&self) -> Option<u16> {
+        let config = &self.host.lock().config;
+        (config.backend == Backend::Userspace).then_some(config.port)
     }
 
     /// The containers that can use service addresses; kept up to date.

@@ -31,7 +31,7 @@ pub mod testbed;
 #[cfg(test)]
 mod tests;
 
-pub use host::{Overlay, can_enter_namespaces, remove, support};
+pub use host::{DetachedTunnel, Overlay, can_enter_namespaces, remove, support};
 pub use ipnet::Ipv4Net;
 pub use iptables::isolates_ipv6;
 pub use netlink::{Attributes, read_replies};

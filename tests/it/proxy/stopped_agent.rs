@@ -40,7 +40,7 @@ fn a_site_and_its_name_outlast_their_agent() {
     assert_eq!(runtime.block_on(get(&client, url)).unwrap().0, 200);
 
     let dir = cluster.member("n1").data_dir.display().to_string();
-    let stand_ins = || processes_with(&["orch", "dns-stand-in", &dir]).len();
+    let stand_ins = || processes_with(&["orch", "stand-in", &dir]).len();
     assert_eq!(stand_ins(), 1);
     cluster.start_member("n1");
     cluster.wait_for_node("n1", "ready");

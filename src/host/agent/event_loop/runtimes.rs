@@ -44,7 +44,7 @@ impl Runtimes {
     /// # Errors
     /// If a required one can't be used.
     pub(super) async fn detect(config: &Config, env: &Env) -> Result<Self, AgentError> {
-        crate::networks::dns_stand_in::end(&config.data_dir).await;
+        crate::networks::stand_in::end(&config.data_dir).await;
         let names = ServiceDns::start(config, env);
         let dns = names.as_ref().map(|names| names.dns.clone());
         let mut runtimes = Self {

@@ -2,6 +2,6 @@
 //!
 //! May use `host`.
 
-pub mod dns_stand_in;
+pub mod stand_in;
 pub(crate) mod overlay;
 pub(crate) mod service_dns;

@@ -9,7 +9,6 @@ const FORMER_NAMES: &[(&str, &str)] = &[
     ("agent::cgroup", "agent::host::cgroup"),
     ("agent::cleanup", "agent::event_loop::cleanup"),
     ("agent::config_files", "agent::tasks::config_files"),
-    ("agent::dns_stand_in", "agent::networks::dns_stand_in"),
     ("agent::docker::anonymous", "agent::docker::volumes::anonymous"),
     ("agent::docker::cgroups", "agent::docker::containers::cgroups"),
     ("agent::docker::cluster_network", "agent::docker::networks::cluster_network"),

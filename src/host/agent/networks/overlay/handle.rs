@@ -86,6 +86,14 @@ impl ClusterNetwork {
         self.released.load(Ordering::SeqCst)
     }
 
+    /// The UDP port of the tunnel, if this process runs it.
+    pub(crate) fn userspace_port(&self) -> Option<u16> {
+        match &*self.path.borrow() {
+            DataPath::Running(overlay, _) => overlay.userspace_port(),
+            DataPath::Unused | DataPath::Failed(_) => None,
+        }
+    }
+
     /// Waits until the data path has an allocation's address.
     pub(crate) async fn ready(
         &self,

@@ -14,3 +14,4 @@ mod saved;
 
 pub(crate) use self::follow::NetworkFollower;
 pub(crate) use self::handle::ClusterNetwork;
+pub(crate) use self::node::open_saved_tunnel;

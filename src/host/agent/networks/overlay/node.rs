@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use orch_overlay::{Backend, Network, Overlay, Peer, Topology};
+use orch_overlay::{Backend, DetachedTunnel, Network, Overlay, Peer, Topology};
 use tokio::sync::watch;
 
 use super::handle::{ClusterNetwork, DataPath};
@@ -53,6 +53,20 @@ pub(super) fn set_attribute(spec: &watch::Sender<NodeSpec>, name: &str, why: Opt
         }
         None => spec.attributes.remove(name).is_some(),
     });
+}
+
+/// Runs the tunnel of an agent that has stopped. None if its key was discarded.
+pub(crate) fn open_saved_tunnel(dir: &Path, port: u16) -> io::Result<Option<DetachedTunnel>> {
+    let Some((keys, topology)) = saved::load(&dir.join(saved::FILE)) else { return Ok(None) };
+    let Some(block) = topology.own.block else { return Ok(None) };
+    let config = orch_overlay::Config {
+        range: topology.own.range.net(),
+        block: block.net(),
+        port,
+        key: keys.private(),
+        backend: Backend::Userspace,
+    };
+    DetachedTunnel::open(&config, &data_path_topology(&topology)).map(Some)
 }
 
 /// Who may reach whom.

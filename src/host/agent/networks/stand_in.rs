@@ -1,5 +1,5 @@
-//! The DNS stand-in: a process that a stopping agent leaves on its DNS addresses. It answers like an
-//! agent that is cut off from the servers.
+//! The stand-in: a process that a stopping agent leaves behind. It answers DNS, and runs WireGuard in
+//! user space, like an agent that is cut off from the servers.
 //!
 //! A second name server in `resolv.conf` would not do: musl asks all at once and takes the first
 //! answer, which for a name of orch may be the other server's NXDOMAIN. Docker's own resolver tries
@@ -11,6 +11,7 @@
 #![expect(clippy::disallowed_methods, reason = "an agent uses this only on a real host")]
 
 use std::fs::{self, File};
+use std::future::pending;
 use std::io::{self, Read as _, Seek as _, Write as _};
 use std::os::fd::AsFd as _;
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
@@ -18,37 +19,54 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
 use tokio::io::AsyncReadExt as _;
 use tokio::process::Command;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::overlay::open_saved_tunnel;
 use crate::clock::SystemClock;
 use crate::network::dns::{Dns, DnsSnapshot};
 use crate::rpc;
 use crate::store::LOCK;
 
 /// The hidden subcommand that runs a stand-in. Its argument is the agent's data directory.
-pub const COMMAND: &str = "dns-stand-in";
-/// Has the process ID of the agent, and the snapshot of its DNS server.
-const FILE: &str = "dns-stand-in";
+pub const COMMAND: &str = "stand-in";
+/// Has a [`Handover`].
+const FILE: &str = "stand-in";
 /// How long an agent waits for a stand-in to start or to end.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
 const FILE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const LOCK_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const END_POLL_INTERVAL: Duration = Duration::from_millis(2);
+const TUNNEL_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Starts a stand-in, which takes the server's addresses as soon as they are closed.
-pub(crate) async fn start(dns: &Dns, dir: &Path) {
-    let Some(snapshot) = dns.snapshot() else { return };
-    let started = timeout(HANDOVER_TIMEOUT, spawn(snapshot, dir)).await;
+/// What a stand-in takes over.
+#[derive(Serialize, Deserialize)]
+struct Handover {
+    /// The agent's process ID.
+    agent: u32,
+    dns: Option<DnsSnapshot>,
+    /// The UDP port of a tunnel in user space. The kernel's needs no process.
+    tunnel_port: Option<u16>,
+}
+
+/// Starts a stand-in, which takes the agent's sockets as soon as they are closed.
+pub(crate) async fn start(dns: Option<&Dns>, tunnel_port: Option<u16>, dir: &Path) {
+    let dns = dns.and_then(Dns::snapshot);
+    if dns.is_none() && tunnel_port.is_none() {
+        return;
+    }
+    let handover = Handover { agent: std::process::id(), dns, tunnel_port };
+    let started = timeout(HANDOVER_TIMEOUT, spawn(&handover, dir)).await;
     if let Err(error) = started.unwrap_or_else(|late| Err(late.into())) {
-        tracing::warn!(%error, "can't start a process that answers DNS until the next agent starts");
+        tracing::warn!(%error, "can't start the process that serves tasks until the next agent starts");
     }
 }
 
-async fn spawn(snapshot: DnsSnapshot, dir: &Path) -> io::Result<()> {
-    let bytes = rpc::pack(&(std::process::id(), snapshot)).map_err(io::Error::other)?;
+async fn spawn(handover: &Handover, dir: &Path) -> io::Result<()> {
+    let bytes = rpc::pack(handover).map_err(io::Error::other)?;
     let mut file =
         File::options().read(true).write(true).create_new(true).mode(0o600).open(dir.join(FILE))?;
     file.lock()?;
@@ -83,7 +101,7 @@ pub(crate) async fn end(dir: &Path) {
 /// If its standard input is not the file that an agent has written.
 pub fn run(dir: &Path) -> io::Result<()> {
     let mut file = File::from(io::stdin().as_fd().try_clone_to_owned()?);
-    let (agent, snapshot): (u32, DnsSnapshot) = {
+    let Handover { agent, dns, tunnel_port } = {
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes)?;
         rpc::unpack(&bytes).map_err(io::Error::other)?
@@ -91,7 +109,9 @@ pub fn run(dir: &Path) -> io::Result<()> {
     let lock = fs::metadata(dir.join(LOCK))?.ino();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
-        snapshot.serve(SystemClock::shared(), CancellationToken::new());
+        if let Some(snapshot) = dns {
+            snapshot.serve(SystemClock::shared(), CancellationToken::new());
+        }
         let _ = io::stdout().write_all(b"\n");
         let deleted = async {
             while file.metadata().is_ok_and(|file| file.nlink() > 0) {
@@ -111,9 +131,23 @@ pub fn run(dir: &Path) -> io::Result<()> {
         tokio::select! {
             () = deleted => {}
             () = replaced => {}
+            () = run_tunnel(dir, tunnel_port) => {}
         }
     });
     Ok(())
+}
+
+/// Runs until it is dropped.
+async fn run_tunnel(dir: &Path, port: Option<u16>) {
+    let Some(port) = port else { return pending().await };
+    // This fails while the agent still has the device or the port.
+    let _tunnel = loop {
+        match open_saved_tunnel(dir, port) {
+            Ok(tunnel) => break tunnel,
+            Err(_) => sleep(TUNNEL_RETRY_DELAY).await,
+        }
+    };
+    pending().await
 }
 
 /// Whether `/proc/locks` shows that another process than `agent` has locked this inode.
