@@ -144,6 +144,7 @@ fn steps_of_a_node_that_dies_run_elsewhere_and_pay_no_attempt() {
     let gate = cluster.path().join("go-on");
     let file = format!(
         "job: long\nsteps:\n  before: {{ run: echo done }}\n  work:\n    needs: before\n    \
+         retry: 1\n    \
          run: 'while ! test -e {}; do sleep 0.1; done'\n",
         gate.display()
     );

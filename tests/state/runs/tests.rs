@@ -310,8 +310,9 @@ fn a_run_goes_from_its_first_step_to_its_last() {
 
 #[test]
 fn a_lost_node_costs_no_attempt_and_what_is_done_stays_done() {
-    let mut played =
-        Played::new("job: a\nsteps:\n  one: { command: x }\n  two: { needs: one, command: x }\n");
+    let mut played = Played::new(
+        "job: a\nsteps:\n  one: { command: x }\n  two: { needs: one, command: x, retry: 1 }\n",
+    );
     played.start("a", &[]).unwrap();
     let one = played.place();
     played.report(one[0], AllocStatus::Complete, &[]);

@@ -14,7 +14,8 @@ fn id(name: &str) -> JobId {
 }
 
 fn parsed(keys: &str) -> JobSpec {
-    let file = format!("{{ image: 'a:1', {keys} }}");
+    let image = if keys.contains("steps:") { "" } else { "image: 'a:1', " };
+    let file = format!("{{ {image}{keys} }}");
     orch_jobfile::read(&file, orch_jobfile::Format::Yaml).unwrap().remove(0)
 }
 
@@ -298,11 +299,12 @@ fn a_stored_service_loses_its_limit_of_reschedules_and_its_file_stays_unchanged(
 }
 
 const TRIGGER: &str = "trigger: { webhook: true }";
+const STEPS: &str = "steps: { charge: { image: 'a:1' } }";
 
 /// Starts the batch job `bills`, and returns its run a minute after that has lost its node.
 fn lose_run(cluster: &mut Cluster, keys: &str) -> Allocation {
     cluster.submit(parsed(&format!("job: bills, {keys}")));
-    if keys.contains(TRIGGER) {
+    if cluster.state.job(&id("bills")).unwrap().spec().workflow.is_some() {
         let trigger = BTreeMap::from([("kind".to_owned(), "hand".into())]);
         let start =
             RunChange::Start { job: id("bills"), inputs: BTreeMap::new(), trigger, by: "a".into() };
@@ -322,7 +324,7 @@ fn placements(cluster: &Cluster) -> usize {
 
 #[test]
 fn a_run_without_retries_continues_if_its_lost_node_returns() {
-    for keys in ["", TRIGGER] {
+    for keys in ["", TRIGGER, STEPS] {
         let mut cluster = Cluster::new(4);
         let run = lose_run(&mut cluster, keys);
         pass(&mut cluster, 200);
@@ -336,12 +338,12 @@ fn a_run_without_retries_continues_if_its_lost_node_returns() {
 
 #[test]
 fn a_run_without_retries_fails_if_its_node_stays_lost() {
-    for keys in ["", TRIGGER] {
+    for keys in ["", TRIGGER, STEPS] {
         let mut cluster = Cluster::new(4);
         lose_run(&mut cluster, keys);
         pass(&mut cluster, 300);
         assert_eq!(placements(&cluster), 1, "{keys}");
-        if keys == TRIGGER {
+        if !keys.is_empty() {
             let run = cluster.state.runs().get(&"bills.1".parse().unwrap()).unwrap();
             assert_eq!(run.status, RunStatus::Failed);
         } else {
@@ -356,8 +358,10 @@ fn a_lost_run_is_placed_again_if_its_file_allows_that_or_at_format_5() {
         (FORMAT, "retries: 1"),
         (FORMAT, "disconnect: { replace_after: 20s }"),
         (FORMAT, &format!("{TRIGGER}, retries: 1")),
+        (FORMAT, "steps: { charge: { image: 'a:1', retry: 1 } }"),
         (5, ""),
         (5, TRIGGER),
+        (5, STEPS),
     ] {
         let mut cluster = Cluster::of_format(format, 4);
         let run = lose_run(&mut cluster, keys);

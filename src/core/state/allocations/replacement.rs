@@ -21,14 +21,14 @@ const FRAMEWORK_REPLACE_AFTER: Millis = Millis::from_secs(75);
 const SINGLE_RUN_WAIT: Millis = Millis::from_secs(300);
 
 impl crate::State {
-    /// Whether an allocation is a run of a batch job, with or without a trigger, whose file allows
-    /// no second attempt. On a lost node it may still run, or may have done its work.
+    /// Whether an allocation is a run of a batch job or of a step whose file allows no second
+    /// attempt. On a lost node it may still run, or may have done its work.
     pub(crate) fn is_single_run(&self, alloc: &Allocation) -> bool {
         let is_single = || match &alloc.grant.attempt {
             Some(attempt) => {
                 let run = self.runs.get(&RunId { job: alloc.job.clone(), number: alloc.index })?;
                 let step = run.workflow.steps.get(usize::from(attempt.step))?;
-                Some(run.workflow.plain && step.retry.attempts == 0)
+                Some(step.retry.attempts == 0)
             }
             None => {
                 let spec = self.job(&alloc.job)?.policies_of(alloc.version);

@@ -300,7 +300,7 @@ rules! {
         EndlessReschedules,
         /// A migration that is removed by a release or a source finishes the runs that have started.
         FinishedMigrations,
-        /// A run of a batch job without retries waits for its lost node, and then fails.
+        /// A batch job or a step without retries waits for its lost node, and then fails.
         SingleRuns,
         /// A replica is placed on the node with its data also if that is degraded or on probation.
         StartsWithData,
