@@ -1,8 +1,8 @@
 //! What must fail a backup or a restore, and leave the repository and the volume intact.
 
-use super::BackupSite;
 use super::bucket::BucketFault::{HalfBody, NoAnswer, Status};
 use super::bucket::TestBucket;
+use super::{BackupSite, SERVICE};
 use crate::support::{SmallDisk, processes_with};
 
 #[test]
@@ -42,6 +42,17 @@ fn nothing_that_is_incomplete_counts_as_saved_or_restored() {
     site.run(&format!("rm {pack}; restic rebuild-index; echo dump > $V/data/dump")).ok();
     site.run(&format!("orch backup run b; {restore} --snapshot {first}")).ok();
     site.run("grep dump $V/data/dump; [ ! -e $V/data/bad ]").ok();
+    // An image with an old dash, and without bash.
+    site.shell.write("sh", "#!/bin/sh\n[ \"$1\" != -o ] || exit 2\nexec /bin/sh \"$@\"\n");
+    let bin = site.run("install -D sh bin/sh; cp /bin/cat /bin/sleep bin; echo $PWD/bin").ok();
+    site.cluster.submit(&format!(
+        "{{ job: db, replicas: 1, {SERVICE}, command: sleep 999, environment: {{ PATH: {} }}, \
+         volumes: [{{ source: data, target: d }}] }}",
+        bin.stdout.trim()
+    ));
+    site.cluster.wait_healthy("db", 1);
+    fails("orch backup put b --before 'db=(exit 7) | cat'", &["has a pipe", "install bash"]);
+    site.run("orch backup put b --before 'db=false || true'; orch backup run b").ok();
     site.run("orch backup put b --volume data --volume typo").code(1).says(&["typo not found"]);
 }
 

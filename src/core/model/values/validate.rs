@@ -84,6 +84,12 @@ pub fn image_problem(text: &str) -> Option<String> {
     None
 }
 
+/// Whether a shell script has a `|` that is not part of `||`. Quotes are not read: they may hold a
+/// command too.
+pub fn may_have_pipe(script: &str) -> bool {
+    script.split("||").any(|part| part.contains('|'))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -4,6 +4,7 @@ use crate::model::backups::BackupPlan;
 use crate::model::jobs::allocation::AllocStatus;
 use crate::model::name::JobId;
 use crate::model::time::Millis;
+use crate::model::values::validate::may_have_pipe;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{ExecRequest, SessionRequest};
@@ -11,17 +12,23 @@ use crate::state::State;
 use crate::{AgentCall, AgentCallError, SessionOpener};
 
 /// With `pipefail`, `pg_dump | gzip` fails with its first part. Debian's `sh` may lack that option.
+/// Without it, a command with a pipe is refused: its exit code would prove nothing.
 ///
 /// The command kills itself when its input ends with the session, since an agent can't do that if
 /// it was killed, or does not see the processes of containers.
 const STRICT_SHELL: &str = r#"
 exec 3<&0 </dev/null
+strict='sh -e' unchecked_pipe=$2
+for shell in sh bash; do
+  $shell -o pipefail -c : 2>/dev/null && strict="$shell -e -o pipefail" unchecked_pipe= && break
+done
+if [ -n "$unchecked_pipe" ]; then
+  echo 'the command has a pipe, but this sh has no pipefail to notice its failure;' \
+    'install bash, or write to a file in place of the pipe' >&2
+  exit 126
+fi
 { read -r line <&3; kill -KILL -$$; } >/dev/null 2>&1 &
 watcher=$!
-strict='sh -e'
-for shell in sh bash; do
-  $shell -o pipefail -c : 2>/dev/null && strict="$shell -e -o pipefail" && break
-done
 $strict -c "$1" 3<&-
 code=$?
 exec 2>/dev/null
@@ -60,10 +67,11 @@ pub(super) fn requests(
     job: &JobId,
 ) -> Result<Vec<SessionRequest>, BeforeCommandError> {
     let command = plan.spec.before.get(job).map_or("", String::as_str);
+    let pipe = if may_have_pipe(command) { "pipe" } else { "" };
     let running = state.live_of(job).filter(|alloc| alloc.status == AllocStatus::Running);
     let all = Vec::from_iter(running.filter_map(|alloc| {
         let task = state.spec_of(alloc)?.tasks.iter().min_by_key(|task| task.volumes.is_empty())?;
-        let command = ["sh", "-c", STRICT_SHELL, "sh", command].map(str::to_owned).into();
+        let command = ["sh", "-c", STRICT_SHELL, "sh", command, pipe].map(str::to_owned).into();
         Some(SessionRequest {
             node: alloc.node.to_string(),
             alloc: alloc.id.0,

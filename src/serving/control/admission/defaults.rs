@@ -7,6 +7,7 @@ use crate::control::Problem;
 use crate::model::jobs::job::JobSpec;
 use crate::model::proxies::expose::{AuthTransport, ExposeSpec};
 use crate::model::runs::workflow::StepAction;
+use crate::model::values::validate::may_have_pipe;
 use crate::state::format::Rule;
 use crate::state::{Command, Stamp, State};
 
@@ -29,7 +30,6 @@ pub fn add_defaults(state: &State, jobs: &mut [JobSpec]) -> Result<(), Problem> 
 
 fn lacks_pipefail(action: &StepAction) -> bool {
     // Other scripts keep their shell, which may be one without that option.
-    let may_have_pipe = |script: &str| script.split("||").any(|part| part.contains('|'));
     matches!(action, StepAction::Task(step)
         if !step.pipefail && step.run.as_deref().is_some_and(may_have_pipe))
 }
