@@ -111,4 +111,7 @@ fn each_release_keeps_its_build_and_its_commit() {
     expect_code("First");
     let newest = run("orch release ls -o json").ok().json()[0].take();
     assert_eq!((&newest["live"], &newest["commit"]["subject"]), (&true.into(), &"First".into()));
+    run("orch stop web --wait; orch release undo --to 2 --dry-run")
+        .ok()
+        .says(&["web is stopped, and starts again", "--except web"]);
 }

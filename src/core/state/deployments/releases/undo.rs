@@ -31,7 +31,8 @@ pub struct Undo {
     pub changes: Release,
     /// The releases that are undone with that, oldest first.
     pub(super) undone: Vec<ReleaseId>,
-    pub(super) returns_to: Option<u64>,
+    /// The release that the caller has chosen to return to.
+    pub returns_to: Option<u64>,
     pub(super) remains: BTreeMap<JobName, Remainder>,
 }
 

@@ -236,6 +236,13 @@ fn describe(
                 .warnings
                 .push(format!("job {job} was changed outside releases, and loses that change"));
         }
+        let starts = state.job(job).is_some_and(|known| known.stopped && !known.is_batch());
+        if starts && undo.returns_to.is_some() {
+            reply.warnings.push(format!(
+                "job {job} is stopped, and starts again; to keep it stopped, add --except {}",
+                job.name
+            ));
+        }
         if upgraded.contains(&job.name) {
             reply.warnings.push(format!(
                 "job {job} returns to an image that may no longer read its data; to keep it as it \
