@@ -217,7 +217,7 @@ fn run_many(options: &Options, launcher: &Launcher) -> ExitCode {
                 Ok(outcome) => total.add(seed, &outcome),
                 Err(failure) => {
                     report(&failure, options);
-                    failures.push(failure.seed);
+                    failures.push(failure);
                     // The others would most likely fail in the same way.
                     if failures.len() == 3 {
                         next.store(count, Ordering::Relaxed);
@@ -230,10 +230,11 @@ fn run_many(options: &Options, launcher: &Launcher) -> ExitCode {
         }
     });
     let seconds = began.elapsed().as_secs_f64();
-    print_line(&format!(
-        "{done} seeds in {seconds:.1} s, {} failed {failures:?}\n{total}",
-        failures.len()
-    ));
+    print_line(&format!("{total}\n{done} seeds in {seconds:.1} s, {} failed", failures.len()));
+    // Again, since the end of a long log is often all that is kept of it.
+    for SeedFailure { seed, why, .. } in &failures {
+        print_line(&format!("seed {seed} failed: {why}"));
+    }
     // A simulation in which nothing happens proves nothing.
     let must_have_all = options.fixed || (done >= 50 && options.scenario.is_none());
     let missing = if must_have_all { total.missing(done >= 200) } else { Vec::new() };
