@@ -79,6 +79,18 @@ fn passwords_follow_their_secret_and_outlive_the_servers() {
     assert!(redirect.status() == 301 && cookie.ends_with("; Secure"), "{redirect:?}");
     assert_eq!(redirect.headers()["cache-control"], "no-store");
     assert_eq!(plain("cookie", cookie.split(';').next().unwrap()).status(), 401);
+    // Such a balancer turns each redirect into plain HTTP again. Others get through it as well.
+    let mut url = "https://web.example/?b=c".to_owned();
+    let mut locations = Vec::new();
+    let last = loop {
+        let request = client.get(url.replace("https:", "http:")).basic_auth("ann", Some("first"));
+        let response = runtime.block_on(async { request.send().await }).unwrap();
+        let Some(location) = response.headers().get("location") else { break response };
+        url = location.to_str().unwrap().to_owned();
+        locations.push(url.clone());
+        assert!(locations.len() < 5, "a loop: {locations:?}");
+    };
+    assert_eq!((last.status().as_u16(), &*locations[0]), (200, "https://web.example/?b=c"));
     // Any client gets through a balancer that is trusted, or states that it has got HTTPS.
     for (proxy, header, status) in [
         (trusting, "", "401"),

@@ -20,6 +20,7 @@ use super::listening::workers::WorkerPool;
 use super::routing::health::ProxyHealth;
 use super::routing::rules::RuleState;
 use super::routing::table::RoutingTable;
+use super::routing::tls_marker::TlsMarkers;
 use super::{Certificates, reconciler};
 use crate::access_log::AccessLog;
 use crate::env::Env;
@@ -72,6 +73,7 @@ pub(super) struct Shared {
     /// A request waits for the first replica of a service.
     pub(super) held: Notify,
     pub(super) rules: RuleState,
+    pub(super) tls_markers: TlsMarkers,
     pub(super) started: Instant,
     /// The drain has begun: connections close after their requests.
     pub(super) stop: CancellationToken,
@@ -94,6 +96,7 @@ impl Proxy {
             PROXY_CONNECTIONS_MAX.min(usize::try_from(files).unwrap_or(usize::MAX)).max(1);
         let this = Self(Arc::new(Shared {
             rules: RuleState::new(&config, env),
+            tls_markers: TlsMarkers::default(),
             connections_max,
             config,
             services,

@@ -6,3 +6,4 @@ pub(crate) mod health;
 pub(crate) mod request;
 pub(crate) mod rules;
 pub(crate) mod table;
+pub(crate) mod tls_marker;

@@ -17,6 +17,7 @@ use tokio::sync::Notify;
 
 use super::health;
 use super::table::normalize_host;
+use super::tls_marker::without_marker;
 use crate::model::proxies::expose::{AuthTransport, Mode};
 use crate::proxy::Shared;
 use crate::proxy::counting::callers::CallerGuard;
@@ -109,13 +110,17 @@ async fn respond(
         Ok(routed) => routed,
         Err(error) => return Ok(error.respond(shared, None, from)),
     };
+    let needs_tls = backend.exposed.auth_transport == Some(AuthTransport::Https);
+    let unmarked = needs_tls.then(|| without_marker(&request.uri)).flatten();
+    let is_marked = unmarked.map(|uri| request.uri = uri).is_some();
+    let exposes_password = needs_tls && may_lack_tls(&client, &request, is_marked);
     let mut forwarding = Forwarding {
         client: &client,
         backend: &backend,
         host: host.to_str().unwrap_or_default(),
         from,
         secure: headers::is_secure(&request.headers, &client.origin),
-        exposes_password: exposes_password(&client, &backend, &request),
+        exposes_password,
         is_grpc: headers::is_grpc(&request),
         version: request.version,
         replica: None,
@@ -207,13 +212,13 @@ fn route(
 /// A redirect of what a balancer in front has decrypted would never end. So for a redirect that the
 /// file does not ask for, headers count also without `--trusted-proxy`: a client that lies exposes
 /// only its own request.
-fn exposes_password(client: &ClientConn, backend: &Backend, request: &request::Parts) -> bool {
-    if backend.exposed.auth_transport != Some(AuthTransport::Https) {
-        return false;
-    }
+fn may_lack_tls(client: &ClientConn, request: &request::Parts, is_marked: bool) -> bool {
+    let is_browser = request.headers.contains_key(UPGRADE_INSECURE_REQUESTS);
     match headers::claimed_transport(&request.headers) {
         ClaimedTransport::Plain => true,
         ClaimedTransport::Tls => false,
+        // Anybody can send a browser a link with the marker.
+        ClaimedTransport::Direct if is_marked && !is_browser => false,
         // Without a port of its own, TLS ends in front of this proxy. So it does if a PROXY header
         // says that the client has connected to the port of HTTPS.
         ClaimedTransport::Direct if !client.origin.trusted => {
@@ -221,9 +226,7 @@ fn exposes_password(client: &ClientConn, backend: &Backend, request: &request::P
         }
         // Only browsers ask for that. They keep the cookie that ends a loop, and have sent no
         // password yet.
-        ClaimedTransport::Unstated | ClaimedTransport::Direct => {
-            request.headers.contains_key(UPGRADE_INSECURE_REQUESTS)
-        }
+        ClaimedTransport::Unstated | ClaimedTransport::Direct => is_browser,
     }
 }
 
@@ -256,13 +259,18 @@ pub(super) fn redirect(
     let safe = matches!(request.method, Method::GET | Method::HEAD);
     let status = if safe { StatusCode::MOVED_PERMANENTLY } else { StatusCode::PERMANENT_REDIRECT };
     let mut response = text_response(status, "");
-    if let Ok(to) = HeaderValue::try_from(format!("{scheme}://{name}{port}{path}")) {
-        response.headers_mut().insert(LOCATION, to);
-    }
+    let mut to = format!("{scheme}://{name}{port}{path}");
     if needs_tls && exposes_password {
         // Behind a balancer, this leads to the same URL, which the browser has to ask for again.
         response.headers_mut().insert(SET_COOKIE, headers::TLS_COOKIE);
         response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+        if !request.headers.contains_key(UPGRADE_INSECURE_REQUESTS) {
+            let shared = &client.shared;
+            shared.tls_markers.mark_if_repeated(&mut to, from, shared.started.elapsed());
+        }
+    }
+    if let Ok(to) = HeaderValue::try_from(to) {
+        response.headers_mut().insert(LOCATION, to);
     }
     Some(response)
 }

@@ -17,7 +17,7 @@ use tokio::sync::Semaphore;
 
 pub(crate) use self::apply::HttpRules;
 use self::forward_auth::AuthClients;
-use self::rate_limit::RateLimiter;
+pub(super) use self::rate_limit::RateLimiter;
 use crate::access_log::AccessLog;
 use crate::clock::SharedClock;
 use crate::env::Env;

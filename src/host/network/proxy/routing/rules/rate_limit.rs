@@ -13,7 +13,7 @@ use crate::model::proxies::route_rules::RateLimit;
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
-pub(super) struct RateLimiter(Mutex<TokenBuckets>);
+pub(crate) struct RateLimiter(Mutex<TokenBuckets>);
 
 #[derive(Debug, Default)]
 struct TokenBuckets {
@@ -23,7 +23,7 @@ struct TokenBuckets {
 
 impl RateLimiter {
     /// Takes a token, or returns the time until there is one.
-    pub(super) fn take(
+    pub(crate) fn take(
         &self,
         route: usize,
         client: IpAddr,
