@@ -523,6 +523,7 @@ fn arb_command() -> impl Strategy<Value = Command> {
         }),
         Just(Command::MarkTime { confirms: None, started_at: None }),
         Just(Command::ResumeRestore),
+        Just(Command::ResumeServices),
         (job(), any::<bool>()).prop_map(|(name, purge)| Command::StopJob { job: id(&name), purge }),
         (job(), 0..4_u32)
             .prop_map(|(name, replicas)| Command::ScaleJob { job: id(&name), replicas }),

@@ -10,15 +10,14 @@ use crate::model::jobs::job::{JobKind, JobSpec, UpdateStrategy};
 use crate::model::name::JobId;
 use crate::model::sources::source::ItemKey;
 use crate::model::time::Timestamp;
-use crate::state::snapshots::restore_pause::REHEARSAL_WAIT;
 use crate::state::{Command, Job, JobOutcome, State};
 
 /// Why a job has to wait for another one, as a clause: `db is not healthy yet (1 of 3 replicas
 /// ready)`. None if it may start, or has started: then it continues whatever happens to the others.
-/// A batch job also waits for the end of a rehearsal.
+/// A job of a rehearsal's snapshot also waits until it is resumed.
 pub fn waits_for(state: &State, job: &Job) -> Option<String> {
-    if state.is_batch_paused(job) {
-        return Some(REHEARSAL_WAIT.to_owned());
+    if let Some(why) = state.rehearsal_wait(job) {
+        return Some(why.to_owned());
     }
     let id = job.spec().id();
     if let Some(run) = super::batch::finishing_runs(state, &id, job).first() {

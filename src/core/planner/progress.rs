@@ -186,7 +186,8 @@ fn current_wait(
         return PendingCondition { what, since, until: None, then: String::new() };
     }
     if let Some(why) = waits_for(state, job) {
-        let what = format!("another job: {why}");
+        let other = if state.is_service_paused(job) { "an operator" } else { "another job" };
+        let what = format!("{other}: {why}");
         let since = deployment.started_at;
         return PendingCondition { what, since, until: None, then: String::new() };
     }

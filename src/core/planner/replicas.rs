@@ -26,6 +26,10 @@ pub(super) fn plan<'s>(pass: &mut Pass<'s>, id: &'s JobId, job: &'s Job) {
         }
         return;
     }
+    // A job that only waits would still get replicas of an earlier version.
+    if pass.state.is_service_paused(job) {
+        return;
+    }
     dependencies::plan_hold_end(pass, job);
     if waits_for_group(pass, id, job) {
         return;

@@ -69,6 +69,7 @@ impl Command {
     /// were added later count too.
     pub fn format(&self) -> u32 {
         match_command!(self, |change| change.format(), {
+            Self::ResumeServices => Rule::PausedServices.format(),
             _ => FORMAT_MIN,
         })
     }

@@ -568,10 +568,21 @@ pub struct RestoreSnapshot {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub replace_topics: bool,
     /// Whether the restore is a drill on a test cluster. If so, work that affects outside systems,
-    /// such as notifications, backups and scheduled jobs, is paused until `POST
+    /// such as services, notifications, backups and scheduled jobs, is paused until `POST
     /// /v1/snapshot/resume`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub rehearsal: bool,
+}
+
+/// Parameters of a request to resume work that restoring a snapshot has paused.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(default)]
+pub struct ResumeRestore {
+    /// Whether to start only the services and system jobs of a drill on a test cluster. All other
+    /// work stays paused.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub services: bool,
 }
 
 /// Parameters of a request to list or stream the cluster's events, such as changes of jobs and

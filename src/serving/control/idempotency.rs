@@ -172,6 +172,7 @@ fn project_of(command: &Command) -> Option<&ProjectName> {
         | Command::ChangeAnomalies(..)
         | Command::RecordBackup
         | Command::ResumeRestore
+        | Command::ResumeServices
         | Command::MarkTime { .. }
         | Command::ChangeStep(..)
         | Command::ChangePools(..)

@@ -4,11 +4,13 @@ use crate::notifications::{Webhook, orch, wait_for_text};
 use crate::support::{Cluster, LoopbackAddress};
 
 #[test]
-fn a_rehearsal_calls_no_heartbeat_and_starts_no_schedule_until_it_is_resumed() {
+fn a_rehearsal_calls_no_heartbeat_and_starts_no_job_until_it_is_resumed() {
     let address = LoopbackAddress::next().port(19001);
     let production = Cluster::secure(1);
     orch(&production, &format!("alert receiver put beat --heartbeat http://{address}/beat")).ok();
     production.submit("{ job: bill, command: 'true', trigger: { every: 1s } }");
+    production.submit("{ job: mailer, replicas: 1, command: sleep 999, stop_signal: SIGKILL }");
+    production.submit("{ job: shipper, per: node, command: sleep 999, stop_signal: SIGKILL }");
     let files = tempfile::tempdir().unwrap();
     let file = files.path().join("cluster.snap").display().to_string();
     let keyring = files.path().join("keyring").display().to_string();
@@ -29,6 +31,19 @@ fn a_rehearsal_calls_no_heartbeat_and_starts_no_schedule_until_it_is_resumed() {
     drill.wait_healthy("web", 1);
     orch(&drill, "status").ok().says(&["is a rehearsal", "heartbeats: beat"]);
     assert!(webhook.messages("/beat").is_empty());
+    assert_eq!(drill.allocations("bill"), Ok(Vec::new()));
+    for job in ["mailer", "shipper"] {
+        let replicas = drill.allocations(job).unwrap();
+        assert!(replicas.iter().all(|replica| replica["id"].is_null()), "{replicas:?}");
+        orch(&drill, &format!("status {job}")).says(&["orch snapshot resume --services"]);
+    }
+
+    let start = "snapshot resume --services";
+    orch(&drill, start).code(4).says(&["mailer, shipper", "secrets", "--yes"]);
+    orch(&drill, &format!("{start} --yes")).ok().says(&["resumed", "mailer, shipper"]);
+    drill.wait_healthy("mailer", 1);
+    drill.wait_healthy("shipper", 1);
+    orch(&drill, "status").ok().says(&["is a rehearsal", "heartbeats: beat"]);
     assert_eq!(drill.allocations("bill"), Ok(Vec::new()));
 
     orch(&drill, "snapshot resume").code(4).says(&["heartbeats: beat", "gone for good", "--yes"]);

@@ -87,7 +87,11 @@ fn scenarios() -> Vec<Scenario> {
 
 /// One example of each variant that was added after the last released format.
 fn later_commands() -> Vec<Command> {
-    vec![super::access::end_session("ci", 1), super::job_releases::return_to(1)]
+    vec![
+        super::access::end_session("ci", 1),
+        super::job_releases::return_to(1),
+        Command::ResumeServices,
+    ]
 }
 
 /// A command of each kind that the pinned logs have, and the later ones.

@@ -145,6 +145,29 @@ fn a_rehearsal_lasts_until_it_is_resumed_which_leaves_an_operators_pauses() {
 }
 
 #[test]
+fn each_restore_of_a_rehearsal_pauses_its_services_from_format_6_on() {
+    for (format, holds) in [(5, false), (6, true)] {
+        let submit = |name| Command::SubmitJob { spec: service(name, 1), if_version: None };
+        let mut saved = founded(of_format(format), 1);
+        apply(&mut saved, [submit("web")]);
+        let mut state = founded(of_format(format), 2);
+        let is_paused =
+            |state: &State, name| state.is_service_paused(state.job(&id(name)).unwrap());
+        for is_first in [true, false] {
+            assert_eq!(restore(&mut state, &saved, is_first), None);
+            let update = Command::SubmitJob { spec: service("web", 2), if_version: None };
+            apply(&mut state, [update, submit("own")]);
+            state = snapshot::read(&mut bytes_of(&state).as_slice()).unwrap();
+            assert_eq!([is_paused(&state, "web"), is_paused(&state, "own")], [holds, false]);
+            if holds {
+                apply(&mut state, [Command::ResumeServices]);
+            }
+            assert!(state.is_rehearsal() && !is_paused(&state, "web"));
+        }
+    }
+}
+
+#[test]
 fn a_project_of_another_cluster_pauses_only_its_own_receivers() {
     let saved = production().of_project(&Default::default()).unwrap();
     let mut state = cluster(2);

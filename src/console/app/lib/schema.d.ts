@@ -6783,7 +6783,7 @@ export interface components {
          *     traces.
          * @enum {string}
          */
-        PausedWorkKind: "receivers" | "backups" | "pools" | "sources" | "workflows" | "batch_jobs" | "zk_migrations" | "certificates" | "exports";
+        PausedWorkKind: "receivers" | "backups" | "pools" | "sources" | "workflows" | "batch_jobs" | "services" | "zk_migrations" | "certificates" | "exports";
         /**
          * @description The exact container image that a version of a job uses. The job file gives only an image name,
          *     such as `nginx:1`. This object records the image to which orch resolved that name.

@@ -36,8 +36,9 @@ pub(super) struct DirtySet {
     pub(super) freed: bool,
     /// Nodes have changed since the system jobs were planned.
     pub(super) nodes_changed: bool,
-    /// The end of a rehearsal has no event.
+    /// The end of a rehearsal has no event, nor has the start of its services.
     is_rehearsal: bool,
+    holds_services: bool,
     timers: BTreeSet<(Timestamp, JobId)>,
     timer_of: BTreeMap<JobId, Timestamp>,
 }
@@ -67,12 +68,14 @@ impl DirtySet {
     pub(super) fn follow(&mut self, state: &State, now: Timestamp, backlog: &mut Backlog) {
         if self.read_events(state, now, backlog).is_none()
             || self.is_rehearsal != state.is_rehearsal()
+            || self.holds_services != state.holds_services()
         {
             *self = Self { sweep_at: AT_ONCE, ..Self::default() };
             *backlog = Backlog::default();
         }
         self.cursor = Some(state.last_event());
         self.is_rehearsal = state.is_rehearsal();
+        self.holds_services = state.holds_services();
     }
 
     /// None if anything may have changed.

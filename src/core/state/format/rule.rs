@@ -322,5 +322,7 @@ rules! {
         /// A release records its whole application and its checkout, and can be undone by default or
         /// returned to. Workflows with triggers run the live release's version, with its images.
         WholeReleases,
+        /// The services and system jobs of a rehearsal's snapshot start only on request.
+        PausedServices,
     }
 }

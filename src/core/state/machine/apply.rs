@@ -356,6 +356,7 @@ impl ApplyContext<'_> {
             Command::SetTime { from, to } => self.set_time(*from, *to),
             Command::MarkTime { confirms, started_at } => Ok(self.mark_time(*confirms, *started_at)),
             Command::ResumeRestore => Ok(self.resume_restore()),
+            Command::ResumeServices => Ok(self.resume_services()),
             Command::RecordBackup => Ok(self.record_backup()),
             Command::RetireServer { id, name } => {
                 self.state.retired_servers.insert(*id, name.clone());

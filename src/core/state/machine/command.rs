@@ -452,6 +452,8 @@ pub enum Command {
     ChangeRelease(Box<crate::deployments::releases::ReleaseChange>),
     /// Changes the pushed images of a project.
     ChangeImages(crate::images::ImageChange),
+    /// Starts the services and system jobs of a rehearsal, which continues.
+    ResumeServices,
 }
 
 /// A `match` on a command, with one expression for all commands whose contents implement `Change`,
@@ -544,6 +546,7 @@ impl Command {
             Self::ReleaseLayer { .. } => "release_layer",
             Self::SetTime { .. } => "set_time",
             Self::ResumeRestore => "resume_restore",
+            Self::ResumeServices => "resume_services",
             Self::RecordBackup => "record_backup",
             Self::SetNodeFault { .. } => "set_node_fault",
             Self::SetNodeCapabilities { .. } => "set_node_capabilities",

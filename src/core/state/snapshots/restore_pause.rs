@@ -27,6 +27,10 @@ use crate::{ApplyContext, Command, Event, Job, Rejected, RejectedCode, Reply, St
 pub const REHEARSAL_WAIT: &str = "paused, since the cluster is a rehearsal; only if the original \
      cluster is gone for good, end that with: orch snapshot resume";
 
+/// Why a service of a rehearsal's snapshot does not start, as a clause.
+const SERVICE_WAIT: &str = "paused, since the cluster is a rehearsal; if its hosts can't reach the \
+     original cluster or its outside services, run: orch snapshot resume --services";
+
 /// An object that acts on the outside.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum PausedObject {
@@ -57,6 +61,9 @@ pub(crate) struct RestorePause {
     /// While receivers wait: the agents from before the restore. They don't end the wait, since
     /// every `orch dev` has one.
     known_agents: Option<BTreeSet<u64>>,
+    /// The services and system jobs of a rehearsal's snapshot don't start.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    holds_services: bool,
 }
 
 /// Has a row only after a restore that has paused something.
@@ -132,7 +139,7 @@ fn conflict(message: String) -> Result<(), Rejected> {
 }
 
 impl State {
-    fn rehearsal_since(&self) -> Option<Timestamp> {
+    pub(crate) fn rehearsal_since(&self) -> Option<Timestamp> {
         self.restore_pause.0.as_ref()?.rehearsal
     }
 
@@ -146,6 +153,25 @@ impl State {
         self.rehearsal_since().is_some_and(|since| job.current().at <= since)
             && job.active()
             && matches!(job.spec().kind, JobKind::Batch { .. })
+    }
+
+    /// Whether the services of a rehearsal's snapshot wait for [`Command::ResumeServices`].
+    pub fn holds_services(&self) -> bool {
+        self.restore_pause.0.as_ref().is_some_and(|pause| pause.holds_services)
+    }
+
+    /// Whether a job is one of those. Its versions don't count, since the cluster makes some itself.
+    pub fn is_service_paused(&self, job: &Job) -> bool {
+        self.holds_services()
+            && self.rehearsal_since().is_some_and(|since| job.created_at <= since)
+            && job.active()
+            && matches!(job.spec().kind, JobKind::Service { .. } | JobKind::System)
+    }
+
+    /// Why a rehearsal keeps a job from starting, as a clause.
+    pub fn rehearsal_wait(&self, job: &Job) -> Option<&'static str> {
+        let batch = self.is_batch_paused(job).then_some(REHEARSAL_WAIT);
+        batch.or_else(|| self.is_service_paused(job).then_some(SERVICE_WAIT))
     }
 
     pub fn is_receiver_paused(&self, id: &ReceiverId) -> bool {
@@ -275,14 +301,24 @@ impl ApplyContext<'_> {
             before.nodes().map(|node| node.agent_id).chain(earlier).collect()
         });
         let rehearsal = before.is_rehearsal().then_some(now);
+        let holds_services = rehearsal.is_some() && self.state.has(Rule::PausedServices);
         self.state.restore_pause.edit(|pause| {
-            *pause = RestorePause { rehearsal, objects, known_agents };
+            *pause = RestorePause { rehearsal, objects, known_agents, holds_services };
         });
     }
 
     pub(super) fn begin_rehearsal(&mut self) {
         let now = self.stamp.at;
-        self.state.restore_pause.edit(|pause| pause.rehearsal = Some(now));
+        let holds_services = self.state.has(Rule::PausedServices);
+        self.state.restore_pause.edit(|pause| {
+            pause.rehearsal = Some(now);
+            pause.holds_services = holds_services;
+        });
+    }
+
+    pub(crate) fn resume_services(&mut self) -> Reply {
+        self.state.restore_pause.edit(|pause| pause.holds_services = false);
+        Reply::Done
     }
 
     pub(crate) fn resume_restore(&mut self) -> Reply {

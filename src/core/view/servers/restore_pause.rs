@@ -25,6 +25,13 @@ impl RestorePauseStatus {
     pub fn is_empty(&self) -> bool {
         self.items.is_empty()
     }
+
+    /// The part that can be resumed while a rehearsal continues.
+    #[must_use]
+    pub fn only_services(mut self) -> Self {
+        self.items.retain(|item| item.kind == PausedWorkKind::Services);
+        self
+    }
 }
 
 /// One kind of paused work, such as backups, in a response. Restoring a snapshot of the cluster's
@@ -57,6 +64,8 @@ open_enum! {
         /// The schedules, steps and notifications of workflows.
         Workflows = "workflows",
         BatchJobs = "batch_jobs",
+        /// The services and system jobs of the snapshot.
+        Services = "services",
         ZkMigrations = "zk_migrations",
         /// Requests for TLS certificates to an ACME certificate authority, and the DNS records for
         /// these requests.

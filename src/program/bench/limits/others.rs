@@ -218,6 +218,7 @@ pub(super) const CASES: &[Case] = &[
     .atomic(),
     case("a full entry", |cluster| cluster.full_entry(|_| Command::FoundCluster { cluster_id: 1 })),
     case("the end of a rehearsal", |_| vec![Command::ResumeRestore]).atomic(),
+    case("a full entry", |cluster| cluster.full_entry(|_| Command::ResumeServices)),
     case("a full entry", |cluster| cluster.full_entry(|_| Command::RecordBackup)),
     case("a full entry", |cluster| {
         cluster.full_entry(|_| Command::MarkTime { confirms: None, started_at: None })

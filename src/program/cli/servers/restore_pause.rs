@@ -8,6 +8,7 @@ use crate::common::context::Context;
 use crate::common::failure::Failure;
 use crate::common::output::format::printable;
 use crate::common::output::note;
+use crate::view::query::ResumeRestore;
 use crate::view::servers::restore_pause::RestorePauseStatus;
 
 const RESUME_HINT: &str = "  when no other cluster does this work: orch snapshot resume";
@@ -29,10 +30,24 @@ pub(crate) async fn warn_of_pause(context: &Context) {
     warn_of(&context.optional("what a restore has paused", status.await).unwrap_or_default());
 }
 
-pub(super) async fn resume(yes: bool, context: &Context) -> Result<(), Failure> {
+pub(super) async fn resume(
+    query: ResumeRestore,
+    yes: bool,
+    context: &Context,
+) -> Result<(), Failure> {
     let paused: RestorePauseStatus =
         context.client.json(ApiCall::get(["snapshot", "pause"])).await?;
-    if paused.rehearsal {
+    if query.services {
+        let paused = paused.only_services();
+        if !paused.is_empty() {
+            let what = format!(
+                "These then start with the secrets and addresses of the original cluster:{}\nTheir \
+                 hosts must have no route to it, or to the outside services that it uses.",
+                lines(&paused)
+            );
+            confirm(yes, &what)?;
+        }
+    } else if paused.rehearsal {
         let what = format!(
             "This ends the rehearsal, and these then act on the outside:{}\nThe original cluster \
              must be gone for good.",
@@ -40,10 +55,12 @@ pub(super) async fn resume(yes: bool, context: &Context) -> Result<(), Failure> 
         );
         confirm(yes, &what)?;
     }
-    let call = ApiCall::new(Method::POST, ["snapshot", "resume"]);
+    let call = ApiCall::new(Method::POST, ["snapshot", "resume"]).query(&query);
     let resumed: RestorePauseStatus = context.client.json(call).await?;
     context.output.value(&resumed, || {
-        if resumed.is_empty() {
+        if resumed.is_empty() && query.services {
+            "no service is paused by a restore".to_owned()
+        } else if resumed.is_empty() {
             "nothing is paused by a restore".to_owned()
         } else {
             format!("resumed:{}", lines(&resumed))

@@ -25,7 +25,7 @@ use crate::env::disk::sync_directory;
 use crate::fault::{self, Point};
 use crate::model::name::ProjectName;
 use crate::model::values::text::decode_lossy;
-use crate::view::query::{RestoreSnapshot, SaveSnapshot};
+use crate::view::query::{RestoreSnapshot, ResumeRestore, SaveSnapshot};
 use crate::view::servers::server::{KEYRING_HEADER, RestoreReply};
 use crate::view::servers::snapshot::{RestorePlan, SnapshotSummary, VerifiedSnapshot};
 use zeroize::Zeroizing;
@@ -110,8 +110,8 @@ enum SnapshotVerb {
         /// ones are delivered again [default: only missing topics are restored]
         #[arg(long)]
         replace_topics: bool,
-        /// Try another cluster's snapshot: notifications, backups, pools, sources, workflows and
-        /// all other work on the outside stay paused, also when agents join; services do start
+        /// Try another cluster's snapshot: its services, notifications, backups, pools, sources,
+        /// workflows and all other work on the outside stay paused, also when agents join
         #[arg(long)]
         rehearsal: bool,
         /// Only show what the restore would lose, repeat or pause
@@ -120,7 +120,10 @@ enum SnapshotVerb {
     },
     /// Resume all that a restore has paused, and end a rehearsal
     Resume {
-        /// Don't ask for confirmation before a rehearsal ends
+        /// Only start the services and system jobs of a rehearsal, which continues
+        #[arg(long)]
+        services: bool,
+        /// Don't ask for confirmation in a rehearsal
         #[arg(long, short)]
         yes: bool,
     },
@@ -166,7 +169,9 @@ pub(crate) async fn run(args: SnapshotArgs, context: &Context, backends: &Backen
                 RestoreSnapshot { project, without_keyring, keep_zk, replace_topics, rehearsal };
             restore(file, yes, dry_run, keyring, query, context, backends).await?;
         }
-        SnapshotVerb::Resume { yes } => restore_pause::resume(yes, context).await?,
+        SnapshotVerb::Resume { services, yes } => {
+            restore_pause::resume(ResumeRestore { services }, yes, context).await?;
+        }
         SnapshotVerb::Inspect { file } => {
             let summary = read(&file, backends.inspect_snapshot)?;
             context.output.value(&summary, || describe(&summary, context))?;

@@ -7,7 +7,7 @@ use crate::model::jobs::allocation::{AllocReport, AllocStatus, Health, StopReaso
 use crate::model::name::{AllocId, JobId};
 use crate::model::nodes::node::{Node, NodeState};
 use crate::model::reason::Reason;
-use crate::state::{Command, Placement, Placements, State};
+use crate::state::{Command, Placement, Placements, RestoreOptions, State};
 use crate::tests::apply;
 
 const WAITS: &str = "disconnect: { replace_after: 5m }";
@@ -109,6 +109,19 @@ fn a_lost_replica_has_no_traffic_once_its_replacement_was_ready() {
     assert_eq!(sent(&state), (vec![new], false));
     report(&mut state, new, false);
     assert_eq!(sent(&state), (vec![], false));
+}
+
+#[test]
+fn a_rehearsal_sends_no_traffic_to_the_lost_replicas_of_the_original_cluster() {
+    for (rehearsal, count) in [(false, 1), (true, 0)] {
+        let mut copy = State::newest();
+        apply(&mut copy, Command::FoundCluster { cluster_id: 2 });
+        let (saved, _) = cluster("");
+        let options = RestoreOptions { rehearsal, ..RestoreOptions::default() };
+        let mut copy = copy.after_restore(&saved, &options, saved.stamp().at).unwrap();
+        apply(&mut copy, lose("n1"));
+        assert_eq!(sent(&copy).0.len(), count);
+    }
 }
 
 #[test]

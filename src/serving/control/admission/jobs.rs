@@ -237,6 +237,7 @@ fn new_jobs(command: &Command) -> Vec<&Arc<JobSpec>> {
         | Command::ChangeAnomalies(..)
         | Command::RecordBackup
         | Command::ResumeRestore
+        | Command::ResumeServices
         | Command::MarkTime { .. }
         | Command::ChangeNotifications(..)
         | Command::ChangeAlerts(..)

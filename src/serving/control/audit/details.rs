@@ -94,6 +94,7 @@ pub fn of(command: &Command) -> Value {
         | Command::Continue
         | Command::RecordBackup
         | Command::ResumeRestore
+        | Command::ResumeServices
         | Command::MarkTime { .. }
         | Command::SetNodeFault { .. }
         | Command::SetNodeCapabilities { .. }
@@ -170,6 +171,7 @@ pub(super) fn job_versions(command: &Command, state: &State) -> JobVersions {
         | Command::ChangeAnomalies(..)
         | Command::RecordBackup
         | Command::ResumeRestore
+        | Command::ResumeServices
         | Command::MarkTime { .. }
         | Command::ChangeNotifications(..)
         | Command::ChangeAlerts(..)

@@ -49,19 +49,21 @@ pub fn status(state: &State, may_see: &dyn Fn(Option<&ProjectName>) -> bool) -> 
 fn paused_in_rehearsal(
     state: &State,
     may_see: &dyn Fn(Option<&ProjectName>) -> bool,
-) -> [Option<PausedWork>; 5] {
+) -> [Option<PausedWork>; 6] {
     let jobs = |is_paused: &dyn Fn(&Job) -> bool| -> Vec<String> {
         let paused = state.jobs().filter(|(id, job)| is_paused(job) && may_see(Some(&id.project)));
         paused.map(|(id, _)| id.to_string()).collect()
     };
     let workflows = jobs(&|job| job.active() && job.spec().kind == JobKind::Workflow);
     let batch = jobs(&|job| state.is_batch_paused(job));
+    let services = jobs(&|job| state.is_service_paused(job));
     let migrations = state.zk_imports().filter(|(_, import)| import.status.live && may_see(None));
     let migrations = migrations.map(|(name, _)| name.to_owned()).collect();
     let unnamed = |kind, message: &str| {
         Some(PausedWork { kind, names: Vec::new(), message: message.to_owned() })
     };
     [
+        named(PausedWorkKind::Services, "services and system jobs", services),
         named(PausedWorkKind::Workflows, "workflows and scheduled jobs", workflows),
         named(PausedWorkKind::BatchJobs, "unfinished batch jobs", batch),
         named(PausedWorkKind::ZkMigrations, "ZooKeeper migrations", migrations),

@@ -10,7 +10,7 @@ use crate::http::routes::{Route, route};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::query::servers::restore_pause::status;
 use crate::state::Command;
-use crate::view::query::WriteHeaders;
+use crate::view::query::{ResumeRestore, WriteHeaders};
 use crate::view::servers::restore_pause::RestorePauseStatus;
 
 pub(crate) const ROUTES: &[Route] =
@@ -36,20 +36,25 @@ pub(super) async fn read_restore_pause(
 /// Resumes all that restores have paused, ends a rehearsal, and returns what was paused. Like a
 /// restore, it needs all permissions.
 #[utoipa::path(
-    post, path = "/v1/snapshot/resume", tag = "snapshot", params(WriteHeaders),
+    post, path = "/v1/snapshot/resume", tag = "snapshot", params(ResumeRestore, WriteHeaders),
     responses((status = 200, body = RestorePauseStatus)),
 )]
 pub(super) async fn resume_restore(
     State(context): State<Context>,
     Extension(caller): Extension<Caller>,
-    Params(NoParams {}): Params<NoParams>,
+    Params(query): Params<ResumeRestore>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<Json<RestorePauseStatus>, ProblemResponse> {
     caller.needs_all("resuming after a restore includes")?;
     let state = context.newest().await?.state;
     let paused = status(&state, &|_| true);
+    let (paused, command) = if query.services {
+        (paused.only_services(), Command::ResumeServices)
+    } else {
+        (paused, Command::ResumeRestore)
+    };
     if !paused.is_empty() {
-        context.propose(&caller, key, Command::ResumeRestore).await?;
+        context.propose(&caller, key, command).await?;
     }
     Ok(Json(paused))
 }
