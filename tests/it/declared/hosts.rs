@@ -100,23 +100,29 @@ fn a_server_of_another_cluster_in_join_raises_an_alert() {
 }
 
 #[test]
-fn a_copy_of_an_agent_waits_until_its_original_has_stopped() {
-    let mut cluster = Cluster::start(1);
-    cluster.agent("n1", &["--runtime", "process"]);
-    let address = cluster.add_agent("copy", &["--runtime", "process"]).to_string();
-    let name = cluster.arguments("copy").iter_mut().find(|argument| *argument == "copy");
-    *name.unwrap() = "n1".to_owned();
-    cluster.kill("n1");
-    let dirs = ["n1", "copy"].map(|name| cluster.member(name).data_dir.clone());
-    assert!(std::process::Command::new("cp").arg("-aT").args(dirs).status().unwrap().success());
-    cluster.start_member("n1");
-    cluster.run("job: web\nreplicas: 1\ncommand: [sleep, '1000']\n");
-    cluster.spawn("copy");
-    wait_until("the copy to be refused", LONG, || {
-        let log = cluster.log("copy");
-        if log.contains("which is connected from another host") { Ok(()) } else { Err(log) }
-    });
-    cluster.orch(&["stop", "web"]).ok();
-    cluster.kill("n1");
-    wait_for_text(&cluster, "s1", &["node", "ls", "-o", "json"], &address);
+fn a_clone_of_an_agent_waits_until_its_original_has_stopped() {
+    for keeps_address in [false, true] {
+        let mut cluster = Cluster::start(1);
+        let original = cluster.agent("n1", &["--runtime", "process"]).to_string();
+        cluster.add_agent("copy", &["--runtime", "process", "--class", "clone"]);
+        if keeps_address {
+            set_flag(&mut cluster, "copy", "--address", &original);
+        }
+        let name = cluster.arguments("copy").iter_mut().find(|argument| *argument == "copy");
+        *name.unwrap() = "n1".to_owned();
+        cluster.kill("n1");
+        let dirs = ["n1", "copy"].map(|name| cluster.member(name).data_dir.clone());
+        assert!(std::process::Command::new("cp").arg("-aT").args(dirs).status().unwrap().success());
+        cluster.start_member("n1");
+        cluster.run("job: web\nreplicas: 1\ncommand: [sleep, '1000']\n");
+        cluster.spawn("copy");
+        wait_until("the clone to be refused", LONG, || {
+            let log = cluster.log("copy");
+            if log.contains("which is connected from another host") { Ok(()) } else { Err(log) }
+        });
+        assert!(!cluster.log("n1").contains("replaced by a newer connection"));
+        cluster.orch(&["stop", "web"]).ok();
+        cluster.kill("n1");
+        wait_for_text(&cluster, "s1", &["node", "ls", "-o", "json"], "clone");
+    }
 }

@@ -238,8 +238,8 @@ async fn a_leader_without_a_majority_sends_its_agents_away() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_second_stream_of_an_agent_takes_the_first_ones_place() {
-    let server = one(config()).await;
+async fn a_second_stream_of_an_agent_takes_the_place_of_a_silent_one() {
+    let server = one(Config { heartbeat: Millis(500), ..config() }).await;
     let mut first = FakeAgent::attach(&server.addr, &node("n1")).await.unwrap();
     first.sync().await;
     let mut second = FakeAgent::attach(&server.addr, &node("n1")).await.unwrap();

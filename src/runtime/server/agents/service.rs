@@ -12,7 +12,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::hub::{HubEvent, LastHeartbeat, RegisteredAgent};
 use super::stream::{self, AgentReader};
-use super::{leave, removable, sessions, too_old, validate};
+use super::{clones, leave, removable, sessions, too_old, validate};
 use crate::auth::members::GrpcCaller;
 use crate::consensus::{Consistency, Leadership, ProposeError};
 use crate::handle::Inner;
@@ -120,6 +120,18 @@ impl AgentService {
         }
     }
 
+    /// Waits for the end of a stream that has the same agent ID, if there is one.
+    async fn await_predecessor(&self, spec: &NodeSpec) -> Result<(), Status> {
+        let node = &spec.name;
+        let known = self.inner.consensus.views().borrow().state.node(node).map(|it| it.agent_id);
+        let peer = self.inner.peers.borrow().get(node).cloned();
+        let Some(peer) = peer.filter(|peer| peer.connected && known == Some(spec.agent_id)) else {
+            return Ok(());
+        };
+        let interval = self.inner.config.heartbeat.as_duration();
+        clones::await_predecessor(node, peer.last_heartbeat, interval).await
+    }
+
     /// Registers the node as described by its agent, and waits until this server has applied it.
     async fn register(&self, spec: NodeSpec, term: u64) -> Result<(), Status> {
         let state = self.inner.consensus.views().borrow().state.clone();
@@ -193,6 +205,7 @@ impl v1::agents_server::Agents for AgentService {
             let refused = too_old::refuse_agent(&self.inner, &spec, leadership.term);
             return Err(while_busy(&self.inner, refused).await);
         }
+        self.await_predecessor(&spec).await?;
         let fetches_images = hello.fetches_images;
         while_busy(&self.inner, self.register(spec.clone(), leadership.term)).await?;
 

@@ -4,7 +4,6 @@ use tonic::Status;
 
 use super::hub::AgentPeers;
 use crate::auth::members::GrpcCaller;
-use crate::env::remedy::{AGENT_MEMBERSHIP, move_aside};
 use crate::limits::{
     ADOPT_TASKS_MAX, COMMAND_WORDS_MAX, FILE_PATH_BYTES_MAX, JOB_FILE_BYTES_MAX,
     LOG_TAIL_LINES_MAX, MAP_KEY_BYTES_MAX, MESOS_TASK_ID_CHARS_MAX, NAME_CHARS_MAX,
@@ -43,11 +42,7 @@ pub(crate) fn node_ownership(
         known.is_some_and(|node| node.advertised_address() != spec.advertised_address());
     let is_known = known.is_some();
     if is_known && (renamed || has_moved) && connected(name) {
-        return Err(Status::already_exists(format!(
-            "its data directory belongs to node {name}, which is connected from another host; if \
-             this one is a copy of that host, give its agent another --name, and {}",
-            move_aside(AGENT_MEMBERSHIP, None)
-        )));
+        return Err(super::clones::refusal(name));
     }
     if is_known {
         return Ok(());
