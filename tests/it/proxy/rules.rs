@@ -91,6 +91,13 @@ fn passwords_follow_their_secret_and_outlive_the_servers() {
         assert!(locations.len() < 5, "a loop: {locations:?}");
     };
     assert_eq!((last.status().as_u16(), &*locations[0]), (200, "https://web.example/?b=c"));
+    // A direct client arrives with TLS, so its URL never changes.
+    for _ in 0..4 {
+        let get = |url| runtime.block_on(async { client.get(url).send().await }).unwrap();
+        let url = "https://web.example/?direct";
+        assert_eq!(get("http://web.example/?direct").headers()["location"], url);
+        assert_eq!(get(url).status(), 401);
+    }
     // Any client gets through a balancer that is trusted, or states that it has got HTTPS.
     for (proxy, header, status) in [
         (trusting, "", "401"),
@@ -99,7 +106,8 @@ fn passwords_follow_their_secret_and_outlive_the_servers() {
     ] {
         wait_until(&format!("{status} after {header:?}"), LONG, || {
             let mut stream = TcpStream::connect(proxy.port(80)).map_err(|why| why.to_string())?;
-            write!(stream, "{header}GET / HTTP/1.0\r\nHost: web.example\r\n\r\n").unwrap();
+            let headers = "Host: web.example\r\nX-Forwarded-For: 10.0.0.1";
+            write!(stream, "{header}GET / HTTP/1.0\r\n{headers}\r\n\r\n").unwrap();
             let response = std::io::read_to_string(stream).unwrap();
             if response.split(' ').nth(1) == Some(status) { Ok(()) } else { Err(response) }
         });

@@ -114,12 +114,16 @@ async fn respond(
     let unmarked = needs_tls.then(|| without_marker(&request.uri)).flatten();
     let is_marked = unmarked.map(|uri| request.uri = uri).is_some();
     let exposes_password = needs_tls && may_lack_tls(&client, &request, is_marked);
+    let secure = headers::is_secure(&request.headers, &client.origin);
+    if needs_tls && secure {
+        shared.tls_markers.record_arrival(&request.uri, from);
+    }
     let mut forwarding = Forwarding {
         client: &client,
         backend: &backend,
         host: host.to_str().unwrap_or_default(),
         from,
-        secure: headers::is_secure(&request.headers, &client.origin),
+        secure,
         exposes_password,
         is_grpc: headers::is_grpc(&request),
         version: request.version,
@@ -214,7 +218,13 @@ fn route(
 /// only its own request.
 fn may_lack_tls(client: &ClientConn, request: &request::Parts, is_marked: bool) -> bool {
     let is_browser = request.headers.contains_key(UPGRADE_INSECURE_REQUESTS);
-    match headers::claimed_transport(&request.headers) {
+    let is_no_balancer = !client.origin.trusted && !client.shared.config.trusted.is_empty();
+    let claimed = match headers::claimed_transport(&request.headers) {
+        // The client's own proxy adds such headers too.
+        ClaimedTransport::Unstated if is_no_balancer => ClaimedTransport::Direct,
+        claimed => claimed,
+    };
+    match claimed {
         ClaimedTransport::Plain => true,
         ClaimedTransport::Tls => false,
         // Anybody can send a browser a link with the marker.
@@ -266,7 +276,7 @@ pub(super) fn redirect(
         response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
         if !request.headers.contains_key(UPGRADE_INSECURE_REQUESTS) {
             let shared = &client.shared;
-            shared.tls_markers.mark_if_repeated(&mut to, from, shared.started.elapsed());
+            to += &shared.tls_markers.suffix(&request.uri, from, shared.started.elapsed());
         }
     }
     if let Ok(to) = HeaderValue::try_from(to) {

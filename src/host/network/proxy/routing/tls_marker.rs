@@ -1,8 +1,9 @@
 //! Ends a loop of redirects for clients that keep no cookies.
 //!
 //! A balancer that ends TLS and adds no header passes a request for `https://` on like one for
-//! `http://`. Only its URL can show that the client has followed a redirect. The first redirects
-//! have no marker, so that the URLs of direct clients stay as they are; Git needs that.
+//! `http://`. Only its URL can show that the client has followed a redirect. A redirect gets
+//! the marker only if earlier ones have not arrived with TLS, so that the URLs of direct clients
+//! stay as they are; Git needs that.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::IpAddr;
@@ -27,13 +28,21 @@ pub(crate) struct TlsMarkers {
 }
 
 impl TlsMarkers {
-    /// Adds the marker if `client` is sent to this URL again and again.
-    pub(super) fn mark_if_repeated(&self, url: &mut String, client: IpAddr, now: Duration) {
-        let key = self.hasher.hash_one(&*url) as usize;
-        if self.redirects.take(key, client, UNMARKED, now).is_err() {
-            url.push(if url.contains('?') { '&' } else { '?' });
-            url.push_str(MARKER);
+    /// What to append to the URL of a redirect: the marker, if `client` asks for this again and again.
+    pub(super) fn suffix(&self, asked: &Uri, client: IpAddr, now: Duration) -> String {
+        match self.redirects.take(self.key(asked), client, UNMARKED, now) {
+            Ok(()) => String::new(),
+            Err(_) => format!("{}{MARKER}", if asked.query().is_some() { '&' } else { '?' }),
         }
+    }
+
+    /// Notes a request with TLS, which shows that its client is in no loop.
+    pub(super) fn record_arrival(&self, asked: &Uri, client: IpAddr) {
+        self.redirects.refill(self.key(asked), client);
+    }
+
+    fn key(&self, asked: &Uri) -> usize {
+        self.hasher.hash_one((asked.path(), asked.query())) as usize
     }
 }
 
@@ -57,13 +66,13 @@ mod tests {
     fn only_a_repeated_url_gets_the_marker_and_loses_it_again() {
         let markers = TlsMarkers::default();
         for url in ["https://a/", "https://a/b?", "https://a/b?c=d", "https://a/b?c=orch-tls"] {
-            let restored = [0, 0, 0, 60].map(|seconds| {
-                let mut sent = url.to_owned();
-                let client = IpAddr::from([192, 0, 2, 1]);
-                markers.mark_if_repeated(&mut sent, client, Duration::from_secs(seconds));
-                without_marker(&sent.parse().unwrap()).map(|uri| uri.to_string())
-            });
-            assert_eq!(restored, [None, None, Some(url.to_owned()), None]);
+            let (asked, client) = (url.parse().unwrap(), IpAddr::from([192, 0, 2, 1]));
+            let follow = |seconds| {
+                let suffix = markers.suffix(&asked, client, Duration::from_secs(seconds));
+                without_marker(&format!("{url}{suffix}").parse().unwrap())
+                    .map(|uri| uri.to_string())
+            };
+            assert_eq!([0, 0, 0, 60].map(follow), [None, None, Some(url.to_owned()), None]);
         }
     }
 }

@@ -30,11 +30,7 @@ impl RateLimiter {
         rate: RateLimit,
         now: Duration,
     ) -> Result<(), Duration> {
-        let key = match client {
-            IpAddr::V4(_) => (route, client),
-            // One subscriber has a whole /64.
-            IpAddr::V6(address) => (route, IpAddr::V6((address.to_bits() >> 64 << 64).into())),
-        };
+        let key = (route, subscriber(client));
         let mut buckets = self.0.lock();
         if buckets.cleanup_at <= now {
             buckets.cleanup_at = now + CLEANUP_INTERVAL;
@@ -54,6 +50,19 @@ impl RateLimiter {
         }
         *full_at = next;
         Ok(())
+    }
+
+    /// Gives a client all its tokens back.
+    pub(crate) fn refill(&self, route: usize, client: IpAddr) {
+        self.0.lock().full_at.remove(&(route, subscriber(client)));
+    }
+}
+
+/// One subscriber has a whole /64.
+fn subscriber(client: IpAddr) -> IpAddr {
+    match client {
+        IpAddr::V4(_) => client,
+        IpAddr::V6(address) => IpAddr::V6((address.to_bits() >> 64 << 64).into()),
     }
 }
 
