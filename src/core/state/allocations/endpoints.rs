@@ -45,8 +45,6 @@ impl State {
         let all = || {
             self.live_of(id).chain(ended()).filter(|alloc| {
                 alloc.was_ready()
-                    // Those of a rehearsal's snapshot belong to the original cluster.
-                    && self.rehearsal_since().is_none_or(|since| alloc.created_at > since)
                     && !standby.is_some_and(|set| job.runs_alike(set, alloc.version))
                     && !self.was_never_promoted(job, alloc)
             })

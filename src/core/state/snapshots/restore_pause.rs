@@ -15,6 +15,7 @@ use crate::format::Rule;
 use crate::machine::table::{CounterJump, Table};
 use crate::model::alerts::notification::ReceiverId;
 use crate::model::backups::{BackupEvent, BackupId, BackupPlan};
+use crate::model::jobs::allocation::Allocation;
 use crate::model::jobs::job::JobKind;
 use crate::model::name::{PoolName, ProjectName, SourceId};
 use crate::model::nodes::pool::{Pool, PoolEvent};
@@ -139,13 +140,18 @@ fn conflict(message: String) -> Result<(), Rejected> {
 }
 
 impl State {
-    pub(crate) fn rehearsal_since(&self) -> Option<Timestamp> {
+    fn rehearsal_since(&self) -> Option<Timestamp> {
         self.restore_pause.0.as_ref()?.rehearsal
     }
 
     /// Whether the cluster is a copy that must not act on the outside.
     pub fn is_rehearsal(&self) -> bool {
         self.rehearsal_since().is_some()
+    }
+
+    /// Whether an allocation came with a rehearsal's snapshot, and so runs in the original cluster.
+    pub fn is_of_original(&self, alloc: &Allocation) -> bool {
+        self.rehearsal_since().is_some_and(|since| alloc.created_at <= since)
     }
 
     /// Whether a job is unfinished batch work that came with a rehearsal's snapshot.

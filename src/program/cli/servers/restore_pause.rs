@@ -12,6 +12,7 @@ use crate::view::query::ResumeRestore;
 use crate::view::servers::restore_pause::RestorePauseStatus;
 
 const RESUME_HINT: &str = "  when no other cluster does this work: orch snapshot resume";
+const SERVICES_HINT: &str = "  to start only the services: orch snapshot resume --services";
 
 /// One indented line for each kind, each after a line break.
 pub(crate) fn lines(status: &RestorePauseStatus) -> String {
@@ -21,7 +22,9 @@ pub(crate) fn lines(status: &RestorePauseStatus) -> String {
 /// Prints what is paused to stderr, if anything is.
 pub(super) fn warn_of(status: &RestorePauseStatus) {
     if !status.is_empty() {
-        note(&format!("warning: {}:{}\n{RESUME_HINT}", printable(&status.message), lines(status)));
+        let has_services = !status.clone().only_services().is_empty();
+        let hint = if has_services { SERVICES_HINT } else { RESUME_HINT };
+        note(&format!("warning: {}:{}\n{hint}", printable(&status.message), lines(status)));
     }
 }
 

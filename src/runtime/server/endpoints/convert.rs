@@ -261,6 +261,9 @@ fn replica(
     alloc: &crate::model::jobs::allocation::Allocation,
     ports: &mut ServicePorts,
 ) -> Option<v1::ServiceReplica> {
+    if state.is_of_original(alloc) {
+        return None;
+    }
     let node = state.node(&alloc.node)?;
     let spec = job.spec_of(alloc.version);
     // At the node's address, the callers of such a replica could only reach other jobs.

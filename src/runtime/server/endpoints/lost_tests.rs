@@ -112,13 +112,14 @@ fn a_lost_replica_has_no_traffic_once_its_replacement_was_ready() {
 }
 
 #[test]
-fn a_rehearsal_sends_no_traffic_to_the_lost_replicas_of_the_original_cluster() {
+fn a_rehearsal_sends_no_traffic_to_the_replicas_of_the_original_cluster() {
     for (rehearsal, count) in [(false, 1), (true, 0)] {
         let mut copy = State::newest();
         apply(&mut copy, Command::FoundCluster { cluster_id: 2 });
         let (saved, _) = cluster("");
         let options = RestoreOptions { rehearsal, ..RestoreOptions::default() };
         let mut copy = copy.after_restore(&saved, &options, saved.stamp().at).unwrap();
+        assert_eq!(sent(&copy).0.len(), count);
         apply(&mut copy, lose("n1"));
         assert_eq!(sent(&copy).0.len(), count);
     }
