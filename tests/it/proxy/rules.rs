@@ -66,7 +66,7 @@ fn passwords_follow_their_secret_and_outlive_the_servers() {
         ("x-forwarded-proto", "https", 401),
         ("forwarded", "for=192.0.2.1;proto=http, for=192.0.2.2;proto=https", 301),
         ("forwarded", "for=192.0.2.1;proto=https", 401),
-        ("x-forwarded-for", "192.0.2.1", 401),
+        ("x-forwarded-for", "192.0.2.1", 301),
     ] {
         assert_eq!(plain(name, value).status(), status, "{name}: {value}");
     }
@@ -84,6 +84,7 @@ fn passwords_follow_their_secret_and_outlive_the_servers() {
     let mut locations = Vec::new();
     let last = loop {
         let request = client.get(url.replace("https:", "http:")).basic_auth("ann", Some("first"));
+        let request = request.header("x-forwarded-for", "192.0.2.1");
         let response = runtime.block_on(async { request.send().await }).unwrap();
         let Some(location) = response.headers().get("location") else { break response };
         url = location.to_str().unwrap().to_owned();

@@ -128,10 +128,8 @@ fn describes_client(name: &str) -> bool {
 pub(crate) enum ClaimedTransport {
     Tls,
     Plain,
-    /// A balancer has forwarded it, and does not say how it came.
+    /// It comes from the client itself, or through a balancer that does not say how it came.
     Unstated,
-    /// It comes from the client itself, or through a balancer that adds no header.
-    Direct,
 }
 
 /// Set with a redirect to HTTPS. Clients return such a cookie only over TLS.
@@ -150,10 +148,7 @@ pub(crate) fn claimed_transport(headers: &HeaderMap) -> ClaimedTransport {
         }
         Some(_) => ClaimedTransport::Plain,
         None if cookie(headers, "orch-tls").is_some() => ClaimedTransport::Tls,
-        None if headers.keys().any(|name| describes_client(name.as_str())) => {
-            ClaimedTransport::Unstated
-        }
-        None => ClaimedTransport::Direct,
+        None => ClaimedTransport::Unstated,
     }
 }
 

@@ -218,25 +218,17 @@ fn route(
 /// only its own request.
 fn may_lack_tls(client: &ClientConn, request: &request::Parts, is_marked: bool) -> bool {
     let is_browser = request.headers.contains_key(UPGRADE_INSECURE_REQUESTS);
-    let is_no_balancer = !client.origin.trusted && !client.shared.config.trusted.is_empty();
-    let claimed = match headers::claimed_transport(&request.headers) {
-        // The client's own proxy adds such headers too.
-        ClaimedTransport::Unstated if is_no_balancer => ClaimedTransport::Direct,
-        claimed => claimed,
-    };
-    match claimed {
+    match headers::claimed_transport(&request.headers) {
         ClaimedTransport::Plain => true,
         ClaimedTransport::Tls => false,
-        // Anybody can send a browser a link with the marker.
-        ClaimedTransport::Direct if is_marked && !is_browser => false,
-        // Without a port of its own, TLS ends in front of this proxy. So it does if a PROXY header
-        // says that the client has connected to the port of HTTPS.
-        ClaimedTransport::Direct if !client.origin.trusted => {
-            client.shared.config.https_port != 0 && client.local.port() != 443
+        // A PROXY header says that the client has connected to the port of HTTPS.
+        ClaimedTransport::Unstated if !client.origin.trusted && client.local.port() == 443 => false,
+        // Browsers keep the cookie that ends a loop. Anybody can send one a link with the marker.
+        ClaimedTransport::Unstated if is_browser => true,
+        // Without a port of its own, TLS ends in front of this proxy.
+        ClaimedTransport::Unstated => {
+            !is_marked && !client.origin.trusted && client.shared.config.https_port != 0
         }
-        // Only browsers ask for that. They keep the cookie that ends a loop, and have sent no
-        // password yet.
-        ClaimedTransport::Unstated | ClaimedTransport::Direct => is_browser,
     }
 }
 

@@ -1,6 +1,6 @@
 //! Ends a loop of redirects for clients that keep no cookies.
 //!
-//! A balancer that ends TLS and adds no header passes a request for `https://` on like one for
+//! A balancer that ends TLS and does not say so passes a request for `https://` on like one for
 //! `http://`. Only its URL can show that the client has followed a redirect. A redirect gets
 //! the marker only if earlier ones have not arrived with TLS, so that the URLs of direct clients
 //! stay as they are; Git needs that.
