@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, OptionFuture};
 use tokio::sync::{Notify, Semaphore, mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -32,8 +32,9 @@ use super::link::{self, ToLink};
 use super::logs::store::TaskLogStore;
 use super::measurements::MeasurementLoop;
 use super::networks::overlay::NetworkFollower;
+use super::networks::service_dns;
 use super::networks::service_dns::ServiceDns;
-use super::networks::{service_dns, stand_in};
+use super::networks::stand_in::StandIn;
 use super::runs::StepManager;
 use super::sandbox::Sandboxes;
 use super::secrets::SecretManager;
@@ -232,7 +233,12 @@ async fn run_agent(
         tracker.spawn(leader_link.run(down.clone()))
     };
 
+    let has_tasks = watch::Sender::new(false);
+    let stand_in = runtimes
+        .is_real_host
+        .then(|| StandIn::new(dns.clone(), network.clone(), data_dir).keep(has_tasks.subscribe()));
     let event_loop = EventLoop {
+        has_tasks,
         engine_down_since: no_engine_yet.then(Instant::now),
         time,
         offload: env.offload,
@@ -283,11 +289,7 @@ async fn run_agent(
         drained.cancel();
     };
     let running = event_loop.run(inbox, drained.clone(), leader_link, linger);
-    let ((), leaves_tasks) = tokio::join!(draining, running);
-    if leaves_tasks {
-        let dns = runtimes.service_dns.as_ref().map(|names| &names.dns);
-        stand_in::start(dns, network.userspace_port(), &data_dir).await;
-    }
+    tokio::join!(draining, running, OptionFuture::from(stand_in));
     down.cancel();
     drop(runtimes.service_dns);
     tracker.close();
@@ -344,6 +346,8 @@ struct EventLoop {
     jobs_end: CancellationToken,
     engine_down_since: Option<Instant>,
     running: u32,
+    /// Whether tasks would be left if the agent ended now.
+    has_tasks: watch::Sender<bool>,
     journal: AllocJournal,
     meter: UsageMeter,
     /// A measurement of usage is in flight.
@@ -364,14 +368,13 @@ struct EventLoop {
 }
 
 impl EventLoop {
-    /// Returns whether tasks are left for the next agent.
     async fn run(
         mut self,
         mut inbox: mpsc::Receiver<Event>,
         stop: CancellationToken,
         leader_link: tokio::task::JoinHandle<()>,
         linger: BoxFuture<'static, ()>,
-    ) -> bool {
+    ) {
         let mut list = tokio::time::interval(LIST_INTERVAL);
         let mut usage = tokio::time::interval(USAGE_INTERVAL);
         usage.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -438,7 +441,6 @@ impl EventLoop {
         }
         self.save_now().await;
         linger.await;
-        self.shutdown_deadline.is_none() && !self.converge.allocs().is_empty()
     }
 
     async fn stop_all(&mut self) {
@@ -626,6 +628,8 @@ impl EventLoop {
             let waits = unlisted.iter().any(|word| self.runtimes.contains_key(word));
             self.list_at = waits.then(|| Instant::now() + LIST_RETRY_DELAY);
         }
+        let has_tasks = self.shutdown_deadline.is_none() && !self.converge.allocs().is_empty();
+        self.has_tasks.send_if_modified(|old| std::mem::replace(old, has_tasks) != has_tasks);
         let tasks = self.converge.allocs().values().flat_map(|alloc| alloc.tasks.values());
         let running =
             u32::try_from(tasks.filter(|task| task.running()).count()).unwrap_or(u32::MAX);

@@ -514,6 +514,12 @@ impl Services {
         replace(path, &self.to_bytes())
     }
 
+    /// The last event that is included, and the addresses of names, which change without one.
+    pub(crate) fn revision(&self) -> (u64, BTreeMap<String, Vec<IpAddr>>) {
+        let known = self.read();
+        (known.position, known.hosts.clone())
+    }
+
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
         self.as_message().encode_to_vec()
     }

@@ -40,11 +40,20 @@ fn a_site_and_its_name_outlast_their_agent() {
     assert_eq!(runtime.block_on(get(&client, url)).unwrap().0, 200);
 
     let dir = cluster.member("n1").data_dir.display().to_string();
-    let stand_ins = || processes_with(&["orch", "stand-in", &dir]).len();
-    assert_eq!(stand_ins(), 1);
+    let stand_ins = || processes_with(&["orch", "stand-in", &dir]);
+    let first = stand_ins();
+    assert_eq!(first.len(), 1);
     cluster.start_member("n1");
     cluster.wait_for_node("n1", "ready");
-    assert_eq!(stand_ins(), 0);
+    wait_until("the next stand-in", LONG, || match stand_ins() {
+        next if next.len() == 1 && next != first => Ok(()),
+        others => Err(format!("{others:?}")),
+    });
+    // The agent takes a new replica only after it has handed over what it knew at its start.
+    cluster.orch(&["restart", "web"]).ok();
+    cluster.kill("n1");
+    wait_for_name("web.default.orch", &node.to_string());
+    cluster.start_member("n1");
     cluster.orch(&["stop", "web"]).ok();
     wait_for_name("web.default.orch", "");
 }

@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 
 pub use self::answer::{QueryContext, QueryOutcome, answer};
 pub use self::bridge::Bridge;
-pub use self::snapshot::DnsSnapshot;
+pub use self::snapshot::{DnsRevision, DnsSnapshot};
 use self::upstream::Upstreams;
 pub use self::upstream::{resolver_options, search_domains};
 use crate::clock::SharedClock;

@@ -1,7 +1,7 @@
 //! All that a DNS server knows, so that another process can continue in its place.
 
-use std::collections::BTreeSet;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -26,9 +26,19 @@ pub struct DnsSnapshot {
     with_services: BTreeSet<Ipv4Addr>,
 }
 
+/// Is equal while a [`DnsSnapshot`] would be, and costs much less.
+#[derive(Debug, PartialEq, Eq)]
+pub struct DnsRevision {
+    addresses: Vec<SocketAddr>,
+    services: (u64, BTreeMap<String, Vec<IpAddr>>),
+    subnets: Vec<AddressRange>,
+    topology: Arc<NodeTopology>,
+    with_services: BTreeSet<Ipv4Addr>,
+}
+
 impl Dns {
     /// None if it has no open address.
-    pub fn snapshot(&self) -> Option<DnsSnapshot> {
+    pub fn revision(&self) -> Option<DnsRevision> {
         let shared = &self.0;
         let listeners = shared.listeners.lock().clone();
         let addresses: Vec<_> = listeners
@@ -42,6 +52,14 @@ impl Dns {
         let users = shared.members.lock().with_services.clone();
         let with_services = users.lock().clone();
         let subnets = shared.bridge.lock().subnets.clone();
+        let services = shared.services.revision();
+        Some(DnsRevision { addresses, services, subnets, topology, with_services })
+    }
+
+    /// None if it has no open address.
+    pub fn snapshot(&self) -> Option<DnsSnapshot> {
+        let shared = &self.0;
+        let DnsRevision { addresses, subnets, topology, with_services, .. } = self.revision()?;
         let networks = topology.networks.iter().map(|(id, one)| NetworkDelta::whole(id, one));
         Some(DnsSnapshot {
             addresses,
