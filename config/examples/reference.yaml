@@ -155,7 +155,7 @@ volumes:
   # bind, source: /srv/a, target: /a, bind: { create_host_path: true, file: false, propagation: rslave } }
   # Beside source: disposable: true for a cache, per_replica: true for a copy for each replica,
   # writers: many if services can share one, or exclusive if only one may write to it, and
-  # move: auto to follow a drain
+  # move: manual to stay in a drain, or auto to follow any
 tmpfs: [/run, "/tmp:size=64m,mode=1777"]   # mounted in memory
   # In volumes: { type: tmpfs, target: /tmp, tmpfs: { size: 64m, mode: 1777, options: "uid=33" } }
 

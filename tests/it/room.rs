@@ -94,7 +94,7 @@ fn a_volume_keeps_its_replica_or_makes_it_wait() {
     let home = cluster.wait_healthy("db", 1)[0]["node"].as_str().unwrap().to_owned();
     let other = if home == "n1" { "n2" } else { "n1" };
 
-    cluster.orch(&["node", "drain", &home, "--deadline", "100ms"]).ok();
+    cluster.orch(&["node", "drain", &home, "--deadline", "100ms", "--no-move-volumes"]).ok();
     wait_for_status(&cluster, "db", &format!("is on {home}, which is being drained"));
     cluster.orch(&["node", "eligible", &home]).ok();
     assert_eq!(cluster.wait_healthy("db", 1)[0]["node"], home.as_str());
@@ -102,7 +102,7 @@ fn a_volume_keeps_its_replica_or_makes_it_wait() {
     cluster.kill(&home);
     wait_for_state(&cluster, &home, "lost");
     wait_for_status(&cluster, "db", &format!("is on {home}, which is lost"));
-    cluster.orch(&["node", "remove", &home]).ok();
+    cluster.orch(&["node", "remove", &home, "--switched-off"]).ok();
     wait_for_status(&cluster, "db", &format!("was on {home}, which was removed"));
     cluster.orch(&["volume", "reset", &volume.0]).ok();
     assert_eq!(cluster.wait_healthy("db", 1)[0]["node"], other);

@@ -408,7 +408,8 @@ fn volume(mount: &VolumeMount, options: &TaskOptions) -> Value {
             "writers",
             json!(writers.or(how.many_writers.then_some("many"))),
         );
-        put_unless_empty(&mut map, "move", json!(how.auto_move.then_some("auto")));
+        let moves = how.auto_move.then_some("auto").or(how.manual_move.then_some("manual"));
+        put_unless_empty(&mut map, "move", json!(moves));
         let mut bind = Map::new();
         let create = how.create.as_ref();
         let create = create.map(|below| if below == "/" { json!(true) } else { json!(below) });

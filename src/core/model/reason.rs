@@ -172,6 +172,8 @@ reasons! {
     "reverting" => Reverting { to: u64, cause: Box<Reason> },
     /// The deployment has failed, and there is no version to revert to.
     "no_healthy_version" => NoHealthyVersion { cause: Box<Reason> },
+    /// The deployment has failed, and the earlier version lacks what was written to this volume.
+    "data_not_reverted" => DataNotReverted { volume: Box<str>, cause: Box<Reason> },
     /// The deployment has failed after a change of a secret, which a revert does not undo.
     "secret_not_reverted" => SecretNotReverted {
         secret: Box<SecretId>, version: u64, reverts: bool, cause: Box<Reason>
@@ -358,6 +360,7 @@ impl Reason {
             | Self::Moving { cause, .. }
             | Self::Reverting { cause, .. }
             | Self::NoHealthyVersion { cause }
+            | Self::DataNotReverted { cause, .. }
             | Self::SecretNotReverted { cause, .. }
             | Self::PlanFailed { cause, .. }
             | Self::RunEnded { cause, .. }

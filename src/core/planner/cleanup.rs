@@ -174,7 +174,8 @@ fn expire_nodes(pass: &mut Pass<'_>) {
         let jobs =
             state.jobs().filter(|(_, job)| !job.homes.is_empty() && state.keeps_homes(job.spec()));
         let homes = jobs.flat_map(|(_, job)| job.homes.values());
-        homes.for_each(|home| {
+        let reported = state.jobs().flat_map(|(id, job)| state.data_homes(id, job));
+        homes.chain(reported.map(|(_, home)| &home.node)).for_each(|home| {
             gone.remove(home);
         });
     }

@@ -469,8 +469,8 @@ impl<'s> ServicePass<'_, 's> {
         // Its data is on that node: it stays there, or until the drain's deadline.
         let state = self.pass.state;
         let is_restart = why == StopReason::Updated;
-        let stays_on_node =
-            state.stays_with_data(self.id, self.policy.spec()) || state.stays_with_anonymous(alloc);
+        let stays_on_node = state.replica_stays(self.id, self.policy.spec(), index)
+            || state.stays_with_anonymous(alloc);
         if (stays_on_node && !is_restart)
             || state.node(&alloc.node).is_some_and(|node| state.resumes_on(self.id, index, node))
         {

@@ -77,7 +77,10 @@ pub struct Job {
     /// The node with the anonymous volumes of each replica of a Compose service.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub volume_nodes: OrdMap<u32, NodeName>,
-    /// The last node on which a replica had to leave those, until the job is restarted.
+    /// The host paths and anonymous volumes in which agents have found the data of each replica.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub data_homes: OrdMap<u32, crate::volumes::DataHome>,
+    /// The last node on which a replica had to leave its anonymous volumes, until the job is restarted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volumes_left_on: Option<NodeName>,
     /// The images that the image names of its versions are pinned to, by their `runs_as`.
@@ -442,6 +445,7 @@ impl ApplyContext<'_> {
                 deployments: Vec::new(),
                 homes: OrdMap::new(),
                 volume_nodes: OrdMap::new(),
+                data_homes: OrdMap::new(),
                 volumes_left_on: None,
                 images: OrdMap::new(),
                 begun: None,
@@ -520,6 +524,7 @@ impl ApplyContext<'_> {
             self.state.runs.clear_planned_of(id);
         }
         self.record_dropped_volumes(Some(&*job), &spec);
+        self.end_consents(&spec);
         self.update_volume_keys(id, &spec);
         // It is copied, and compared with each version; a very large one only with the newest.
         let size = work::of(&spec);

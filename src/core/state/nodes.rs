@@ -428,8 +428,13 @@ impl ApplyContext<'_> {
             .state
             .jobs
             .iter()
-            .inspect(|(_, job)| self.work.add_each(1 + job.homes.len(), cost::SCAN))
-            .filter(|(_, job)| job.homes.values().any(|home| home == name))
+            .inspect(|(_, job)| {
+                self.work.add_each(1 + job.homes.len() + job.data_homes.len(), cost::SCAN)
+            })
+            .filter(|(_, job)| {
+                let reported = job.data_homes.values().map(|home| &home.node);
+                job.homes.values().chain(reported).any(|home| home == name)
+            })
             .map(|(id, job)| (id.clone(), job.clone()))
             .collect();
         let mut gone = Vec::new();
@@ -440,6 +445,13 @@ impl ApplyContext<'_> {
                     gone.push(format!("{id}.{index}"));
                 }
                 job.homes.remove(index);
+            }
+            for (index, _) in known.data_homes.iter().filter(|(_, home)| home.node == *name) {
+                let replica = format!("{id}.{index}");
+                if !gone.contains(&replica) {
+                    gone.push(replica);
+                }
+                job.data_homes.remove(index);
             }
             self.work.add(cost::JOB);
             self.state.put_job(id, Arc::new(job));

@@ -420,6 +420,10 @@ pub struct ExecReplica {
     pub project: Option<String>,
     /// The replica's number [default: the first running one].
     pub index: Option<u32>,
+    /// Whether the command may write to the files of a database that a service runs on. If false,
+    /// such a mount is read-only.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub write: bool,
 }
 
 /// Parameters of a request to download files from a task, as a tar stream.

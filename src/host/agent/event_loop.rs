@@ -53,6 +53,7 @@ use crate::model::nodes::node::NodeSpec;
 use crate::model::time::Timestamp;
 use crate::network::dns::Dns;
 
+mod data_watch;
 mod cleanup;
 mod engine_access;
 pub(crate) mod entry;

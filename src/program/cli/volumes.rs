@@ -122,7 +122,7 @@ enum VolumeVerb {
         /// The volumes
         #[arg(value_name = "NAME", value_parser = volume_name, required = true)]
         names: Vec<String>,
-        /// Don't ask on a terminal if a job would miss a volume in its next run
+        /// Agree to remove the last copy of data, or one that a job would miss
         #[arg(long, short)]
         yes: bool,
         #[command(flatten)]

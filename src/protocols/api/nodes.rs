@@ -10,7 +10,9 @@ use axum::http::StatusCode;
 
 use super::transport::page;
 use super::view::Page;
-use super::view::nodes::node::{DrainRequest, EligibilityRequest, NodeRow, NodeStatus};
+use super::view::nodes::node::{
+    DrainRequest, EligibilityRequest, HOST_MAY_RUN, NodeRow, NodeStatus, RemoveNode,
+};
 use super::view::query::{List, Read, WriteHeaders};
 use crate::control::{Caller, Context, Problem, blocking};
 use crate::http::extract::{IdempotencyKey, JsonBody, NoParams, Params, PathParam};
@@ -21,6 +23,7 @@ use crate::model::name::NodeName;
 use crate::model::time::Millis;
 use crate::query::access::values::redactor_for;
 use crate::query::nodes::node;
+use crate::query::volumes::held::removal_risk;
 use crate::state::Command;
 use crate::state::access::AccessChange;
 use crate::state::volumes::MoveChange;
@@ -103,7 +106,7 @@ pub(super) async fn set_eligibility(
     Ok(after_change(&context, &node).await?)
 }
 
-/// Drains a node: moves its work to other nodes and places no new work on it.
+/// Drains a node: moves its work and its volumes to other nodes, and places no new work on it.
 #[utoipa::path(
     post, path = "/v1/nodes/{name}/drain", tag = "nodes",
     params(("name" = String, Path, description = "The node's name"), WriteHeaders),
@@ -120,7 +123,7 @@ pub(super) async fn drain_node(
 ) -> Result<Indexed<NodeRow>, ProblemResponse> {
     let deadline = ask.deadline.as_deref().map(str::parse::<Millis>).transpose();
     let deadline = deadline.map_err(|error| Problem::invalid(format!("deadline: {error}")))?;
-    let command = if ask.move_volumes {
+    let command = if ask.move_volumes.unwrap_or(true) {
         MoveChange::Drain { node: node.clone(), deadline }.into()
     } else {
         Command::DrainNode { node: node.clone(), deadline }
@@ -158,16 +161,21 @@ async fn after_change(context: &Context, name: &NodeName) -> Result<Indexed<Node
 /// Removes a node that is not connected.
 #[utoipa::path(
     delete, path = "/v1/nodes/{name}", tag = "nodes",
-    params(("name" = String, Path, description = "The node's name"), WriteHeaders),
+    params(("name" = String, Path, description = "The node's name"), RemoveNode, WriteHeaders),
     responses((status = 204)),
 )]
 pub(super) async fn remove_node(
     State(context): State<Context>,
     Extension(caller): Extension<Caller>,
     PathParam(node): PathParam<NodeName>,
-    Params(NoParams {}): Params<NoParams>,
+    Params(RemoveNode { switched_off }): Params<RemoveNode>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<StatusCode, ProblemResponse> {
+    if !switched_off && let Some(risk) = removal_risk(&context.newest().await?.state, &node) {
+        let remedy = "switch the host off, then add --switched-off (switched_off in the API)";
+        let problem = Problem::conflict(format!("{risk}; {remedy}"));
+        return Err(Problem { reason_code: Some(HOST_MAY_RUN), ..problem }.into());
+    }
     context.propose(&caller, key, Command::RemoveNode { node }).await?;
     Ok(StatusCode::NO_CONTENT)
 }

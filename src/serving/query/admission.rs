@@ -15,7 +15,7 @@ use crate::query::access::values;
 use crate::query::volumes::unused_data;
 use crate::state::State;
 use crate::state::deployments::conflicts::{NetworkConflict, ReturnConflict};
-use crate::view::deployments::release::{EMPTY_VOLUME, NETWORK_IN_USE};
+use crate::view::deployments::release::{EMPTY_VOLUME, NETWORK_IN_USE, OLDER_VOLUME};
 
 fn refusal(reason_code: &'static str, detail: String) -> Problem {
     let problem = Problem::conflict(format!("{detail}; nothing was changed"));
@@ -62,8 +62,8 @@ pub fn lost_values(
     Some(format!("job {id} {loss}"))
 }
 
-/// Refuses jobs that would start without their data or values, unless the caller accepts that. Returns what it
-/// has accepted.
+/// Refuses jobs that would start on older data, and those that would start without their data or
+/// values unless the caller accepts that. Returns what it has accepted.
 pub fn check_data(
     caller: &Caller,
     state: &State,
@@ -71,6 +71,9 @@ pub fn check_data(
     missing: &BTreeMap<JobId, MissingValues>,
     accepts_empty: bool,
 ) -> Result<Vec<String>, Problem> {
+    if let Some(older) = jobs.iter().find_map(|job| state.older_volume(job)) {
+        return Err(refusal(OLDER_VOLUME, older.refusal()));
+    }
     let mut losses = lost_data(caller, state, jobs);
     losses.extend(jobs.iter().filter_map(|job| lost_values(state, job, missing)));
     if accepts_empty || losses.is_empty() {
@@ -152,6 +155,9 @@ pub fn check_return(state: &State, jobs: &[&JobSpec], accepts_empty: bool) -> Re
         None => Ok(()),
         Some(conflict @ ReturnConflict::Network(_)) => {
             Err(refusal(NETWORK_IN_USE, conflict.to_string()))
+        }
+        Some(conflict @ ReturnConflict::OlderVolume(_)) => {
+            Err(refusal(OLDER_VOLUME, conflict.to_string()))
         }
         Some(conflict @ ReturnConflict::EmptyVolume(..)) => {
             Err(refuse_empty(&conflict.to_string()))

@@ -324,6 +324,13 @@ pub fn choose_restore<'c>(
     let own =
         copies.first().filter(|only| copies.len() == 1 && newest.is_some_and(|it| is_of(it, only)));
     let is_own = |item: &BackupItem| own.is_none_or(|own| is_of(item, own));
+    let is_undone = |one: &&BackupSnapshot| {
+        named.is_none()
+            && request.name.is_none()
+            && own.is_some_and(|own| own.record.has_undone(one.at))
+    };
+    let undone = offered.iter().copied().find(|one| is_undone(one) && one.items.iter().any(wanted));
+    offered.retain(|one| !is_undone(one));
     let (snapshot, item) =
         BackupSnapshot::newest(offered.iter().copied(), &|item| wanted(item) && is_own(item))
             .map_err(|why| format!("volume {typed} {why}"))?;
@@ -334,6 +341,12 @@ pub fn choose_restore<'c>(
         let at = one.at.to_rfc3339();
         format!("an earlier copy of {typed} was last saved at {at}; for that, add --snapshot {id}")
     });
+    let warning = warning.or(undone.map(|one| {
+        let id = one.short_id();
+        format!(
+            "a restore has undone the writes of a later snapshot; for that, add --snapshot {id}"
+        )
+    }));
     let is_only = copies.len() == 1;
     let copy =
         copies.into_iter().find(|copy| is_of(item, copy) || (is_only && copy.name() == item.name));

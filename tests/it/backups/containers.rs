@@ -39,7 +39,7 @@ fn two_volumes_are_saved_at_one_moment_with_a_bounded_pause() {
     shell.wait(&is_writing);
 
     shell.run(&line(&format!("orch stop db --wait; cp -a {data} old; touch {data}/new"))).ok();
-    shell.run(&line("orch volume rm wal -p $ORCH_PROJECT; orch backup restore b wal")).ok();
+    shell.run(&line("orch volume rm wal --yes -p $ORCH_PROJECT; orch backup restore b wal")).ok();
     shell.run(&line("orch backup restore b data --replace")).ok().says(&["saved together"]);
     let compare = format!("rsync -aHAXni --checksum --delete --exclude n old/ {data}");
     assert_eq!(shell.run(&compare).ok().stdout, "");

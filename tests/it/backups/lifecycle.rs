@@ -42,7 +42,7 @@ fn restic_reads_what_was_saved_and_a_lost_node_is_replaced() {
     site.cluster.wipe("n1");
     site.cluster.wait_for_node("n1", "lost");
     site.run("orch backup run b").code(1).says(&["volume data on n1: node n1 is lost"]);
-    site.run("orch node remove n1; orch status db").says(&["orch backup restore b data --node"]);
+    site.run("orch node remove n1 --switched-off; orch status db").says(&["orch volume recover"]);
     site.run("orch backup restore b data --node n2").ok();
     site.wait("orch exec db -- cat d/large | cmp - out/data/large");
     site.run("orch backup run b").ok();
@@ -138,7 +138,7 @@ fn replicas_of_an_isolated_project_get_their_own_data_of_one_moment() {
     site.cluster.agent("n3", &["--runtime", "process"]);
     ["n1", "n3"].into_iter().for_each(|node| site.cluster.wipe(node));
     ["n1", "n3"].into_iter().for_each(|node| site.cluster.wait_for_node(node, "lost"));
-    site.run("orch node remove n1 n3").ok().says(&["n1 removed", "n3 removed"]);
+    site.run("orch node remove n1 n3 --switched-off").ok().says(&["n1 removed", "n3 removed"]);
     for id in site.snapshots() {
         let restore = format!("orch backup restore b $v --node n2 --snapshot {id}");
         site.run(&format!("for v in rows wal; do {restore}; done")).ok();

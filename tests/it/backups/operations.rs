@@ -54,7 +54,7 @@ fn a_failure_has_the_code_of_the_agent(site: &BackupSite) {
     let http = site.cluster.http("s1");
     // The agent does not remove a volume that is a link.
     site.run("mv $V/data $V/../linked; ln -s ../linked $V/data").ok();
-    site.run("orch volume rm data").code(1).says(&["is a link"]);
+    site.run("orch volume rm data --yes").code(1).says(&["is a link"]);
     for (method, path, kind, status, code) in [
         ("PUT", "/v1/volumes/data/archive?node=n1", "upload", 409, "agent_refused"),
         ("DELETE", "/v1/volumes/data?node=n1", "removal", 502, "agent_failed"),
@@ -97,7 +97,7 @@ fn a_job_waits_for_an_upload_that_ends_with_its_client(site: &BackupSite) {
     ));
     client.0.stdin.as_mut().unwrap().write_all(b"the start of an archive").unwrap();
     site.wait_for_operation("upload", "running");
-    site.run("orch volume rm data").code(4).says(&["is part of upload"]);
+    site.run("orch volume rm data --yes").code(4).says(&["is part of upload"]);
     site.run("orch restart db --detach").ok();
     site.wait("orch status db | grep 'waiting for the upload of volume data'");
     drop(client);

@@ -77,10 +77,12 @@ fn a_volume_comes_back_as_it_was_and_only_for_its_project() {
     run(&format!("docker volume create orch-KEY{labels}")).ok();
     run("orch volume rm orch-KEY").code(4).says(&["in use"]);
     run("orch stop shop/db --wait; orch volume restore orch-KEY db.tgz").ok();
-    run("orch volume ls; orch volume rm orch-KEY").ok().says(&["shop/db.0 at /x (not running)"]);
+    run("orch volume ls; orch volume rm orch-KEY --yes")
+        .ok()
+        .says(&["shop/db.0 at /x (not running)"]);
     run("orch stop shop/db --purge --wait; orch project release shop --volume shop_KEY").ok();
     run("orch volume rm KEY").code(2).says(&["--project shop"]);
-    run("orch volume rm KEY -p shop; ! docker volume inspect shop_KEY").ok();
+    run("orch volume rm KEY -p shop --yes; ! docker volume inspect shop_KEY").ok();
     run("orch audit").ok().says(&["GET /v1/volumes/", "PUT /v1/volumes/", "DELETE /v1/volumes/"]);
 }
 

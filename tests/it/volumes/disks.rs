@@ -354,7 +354,7 @@ fn a_container_waits_for_a_removed_volume_and_for_a_disk_that_its_agent_cannot_r
     shell.run(&format!("rmdir {data}/wal")).ok();
     shell.run(&format!("orch stop db --wait; mkdir disk; mv {data}/starts disk")).ok();
     let disk = BindMount::new(&shell, "disk", &data);
-    shell.run(&format!("! orch volume rm {name}")).ok().says(&["unmount it first"]);
+    shell.run(&format!("! orch volume rm {name} --yes")).ok().says(&["unmount it first"]);
 
     hide_from_agent(&mut cluster, &volumes);
     shell.run("orch restart db --detach").ok();
@@ -367,7 +367,10 @@ fn a_container_waits_for_a_removed_volume_and_for_a_disk_that_its_agent_cannot_r
     shell.run(&format!("[ ! -e {data}/starts ]")).ok();
     let disk = BindMount::new(&shell, "disk", &data);
     shell.wait("[ $(wc -l < disk/starts) = 3 ]");
-    shell.run(&format!("orch stop db --wait; ! orch volume rm {name}")).ok().says(&["unmount it"]);
+    shell
+        .run(&format!("orch stop db --wait; ! orch volume rm {name} --yes"))
+        .ok()
+        .says(&["unmount it"]);
     shell.run("test -s disk/starts").ok();
 
     // The directory below the mount point has old files.

@@ -5,6 +5,7 @@ mod commands;
 mod disks;
 mod dropped;
 mod faults;
+mod held;
 mod history;
 mod move_back;
 mod move_faults;

@@ -166,7 +166,7 @@ fn postgresql_survives_each_fault_in_each_phase() {
     let MovingDatabase { cluster, shell, nodes: [current, other], .. } = &mut database;
     shell.run("orch stop db --wait").ok();
     cluster.kill(current);
-    shell.wait(&format!("orch node remove {current}"));
+    shell.wait(&format!("orch node remove {current} --switched-off"));
     let page = include_str!("../../../src/manual/volumes.md");
     let mut blocks = page.split("```").filter_map(|block| block.strip_prefix("sh\n"));
     let block = blocks.find(|block| block.contains("orch volume use db-data --node n1")).unwrap();

@@ -82,7 +82,9 @@ fn an_application_moves_with_all_its_volumes_and_follows_a_drain_back() {
     shell.run("orch node drain n1 --wait").code(1).says(&["no other node", "for volume shop_data"]);
 
     // Without its current data, it gets none of the outdated copies.
-    shell.run("orch stop --file compose.yaml --wait; orch volume rm shop_data --node n1").ok();
+    shell
+        .run("orch stop --file compose.yaml --wait; orch volume rm shop_data --node n1 --yes")
+        .ok();
     shell.run("orch node eligible n2; orch run --detach compose.yaml").ok();
     append("n2");
 }

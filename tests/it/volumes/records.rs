@@ -131,7 +131,10 @@ fn postgresql_keeps_its_rows_or_waits() {
     // Its node is removed.
     cluster.kill("n2");
     cluster.wait_for_node("n2", "lost");
-    shell.run("orch node remove n2").ok().says(&["n2 had the only copy of volume data"]);
+    shell
+        .run("orch node remove n2 --switched-off")
+        .ok()
+        .says(&["n2 had the only copy of volume data"]);
     waits("was on n2, which was removed");
     shell.run("orch volume rm data --yes").code(4).says(&["pg waits for the data"]);
     shell.run("orch volume reset data").ok();
@@ -162,7 +165,7 @@ fn a_host_that_returns_as_another_node_does_not_run_its_database_twice() {
     let old = docker_at(Some(&socket), &["ps", "--quiet"]).unwrap();
     cluster.kill("n1");
     cluster.wait_for_node("n1", "lost");
-    shell.run("orch node remove n1").ok();
+    shell.run("orch node remove n1 --switched-off").ok();
     cluster.agent("n2", &flags);
     shell.wait("orch status db | grep 'former node n1 still writes to volume data'");
     docker_at(Some(&socket), &["kill", old.trim()]).unwrap();
@@ -209,7 +212,7 @@ fn the_volumes_of_processes_are_listed_saved_restored_and_checked() {
     shell.run(&save).code(1).says(&["warning: notes on n1: ", "1 of 2 volumes were not saved"]);
     shell.run("orch volume restore notes saved/notes@n1.tar.gz").ok();
     let mounted = SmallDisk::mount(format!("{volumes}/orch-copy-1.notes/share").as_ref(), "1m");
-    shell.run("! orch volume rm orch-copy-1.notes").ok().says(&["share; unmount it first"]);
+    shell.run("! orch volume rm orch-copy-1.notes --yes").ok().says(&["share; unmount it first"]);
     drop(mounted);
     shell.run("orch volume rm orch-copy-1.notes --yes; orch restart notes").ok();
     starts(0, 2);

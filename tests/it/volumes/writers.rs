@@ -35,7 +35,7 @@ fn a_database_never_has_two_writers() {
     cluster.kill("n1");
     let stopped = shell.run("orch stop --file pg.yaml --purge --wait");
     stopped.code(1).says(&["it may still run on n1, which is lost"]);
-    shell.run("orch node remove n1").ok();
+    shell.run("orch node remove n1 --switched-off").ok();
     cluster.add_agent("n2", &["--runtime", "process"]);
     let [old, new] = ["n1", "n2"].map(|name| cluster.member(name).data_dir.display().to_string());
     shell.run(&format!("mkdir -p -m 711 {new}; mv {old}/volumes {new}")).ok();

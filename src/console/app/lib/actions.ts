@@ -176,21 +176,16 @@ export function drain(node: string): Action {
   return {
     title: `Drain ${node}`,
     confirm: 'Drain',
-    text: 'Moves its replicas to other nodes, a few at a time, and places no new work on it. A replica with a named volume stays unless the volume moves too, and stops at the deadline. Anonymous volumes are left behind.',
+    text: 'Moves its replicas to other nodes with their volumes, a few at a time, and places no new work on it. A replica whose data does not move stays, and stops at the deadline.',
     needs: 'write:node',
     fields: [
       { name: 'deadline', label: 'Deadline', value: '', hint: 'for example 10m; empty: none' },
-      {
-        name: 'volumes',
-        label: 'Move volumes, also those without move: auto',
-        value: '',
-        kind: 'check',
-      },
+      { name: 'keep', label: 'Leave volumes without move: auto here', value: '', kind: 'check' },
     ],
-    command: ({ deadline, volumes }) =>
-      `orch node drain ${node}${deadline ? ` --deadline ${deadline}` : ''}${volumes ? ' --move-volumes' : ''}`,
-    run: async ({ deadline, volumes }) => {
-      const json = { deadline: deadline || undefined, move_volumes: volumes ? true : undefined };
+    command: ({ deadline, keep }) =>
+      `orch node drain ${node}${deadline ? ` --deadline ${deadline}` : ''}${keep ? ' --no-move-volumes' : ''}`,
+    run: async ({ deadline, keep }) => {
+      const json = { deadline: deadline || undefined, move_volumes: !keep };
       await send('POST', `/v1/nodes/${encodeURIComponent(node)}/drain`, { json });
       return `${node} drains`;
     },
@@ -221,9 +216,11 @@ export function removeNode(node: string): Action {
     text: 'For a node that will not come back. Its replicas are placed elsewhere, but its data is not: those with a named volume wait until you restore or reset it.',
     needs: 'write:node',
     danger: true,
-    command: () => `orch node remove ${node}`,
-    run: async () => {
-      await send('DELETE', `/v1/nodes/${encodeURIComponent(node)}`);
+    fields: [{ name: 'off', label: 'Its host is switched off', value: '', kind: 'check' }],
+    command: ({ off }) => `orch node remove ${node}${off ? ' --switched-off' : ''}`,
+    run: async ({ off }) => {
+      const query = { switched_off: off ? true : undefined };
+      await send('DELETE', `/v1/nodes/${encodeURIComponent(node)}`, { query });
       return `${node} removed`;
     },
   };

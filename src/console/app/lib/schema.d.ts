@@ -2101,11 +2101,11 @@ export interface components {
              */
             deadline?: string | null;
             /**
-             * @description Whether to move the data of named volumes to other nodes together with their jobs. If true,
-             *     all named volumes move, except caches that job files mark as `disposable`. If false, only
-             *     the volumes that job files mark with `move: auto` move.
+             * @description Whether to move volumes to other nodes together with their jobs [default: true]. If true,
+             *     all volumes with data move, except those that job files mark as `disposable` or with
+             *     `move: manual`. If false, only the volumes that job files mark with `move: auto` move.
              */
-            move_volumes?: boolean;
+            move_volumes?: boolean | null;
         };
         /** @description The progress of a node's [drain](/ui/manual/terms#words), in the node's status. */
         DrainRow: {
@@ -2120,8 +2120,8 @@ export interface components {
             /** @description The time when the drain started. */
             since: components["schemas"]["Time"];
             /**
-             * @description The volumes that the drain moves to other nodes, and that have not arrived there yet. Only
-             *     the first 50 are listed.
+             * @description The data that is still on the node: the volumes that have not arrived on another node yet,
+             *     and the data that does not move. Only the first 50 entries are listed.
              */
             volumes?: components["schemas"]["DrainVolume"][];
         };
@@ -2134,7 +2134,7 @@ export interface components {
             message: string;
             /**
              * @description The volume's name in the container engine, such as Docker. An anonymous (unnamed) volume
-             *     that is deleted with its container is shown as `REPLICA:PATH`, with its mount path. One
+             *     that does not move, and a path of the host, are shown as `REPLICA:PATH`. One
              *     entry named `(anonymous)` stands for all anonymous volumes that the node's agent has not yet
              *     checked for files.
              */
@@ -4337,7 +4337,7 @@ export interface components {
             drain?: components["schemas"]["DrainRow"] | null;
             /**
              * @description Warnings about draining this node, which moves its replicas to other nodes. Anonymous
-             *     (unnamed) volumes may stay behind, unless the drain request sets `move_volumes`. A service
+             *     (unnamed) volumes may stay behind, if the drain request turns `move_volumes` off. A service
              *     whose image was built or loaded on this node may get a different image on its new node.
              */
             drain_warnings?: string[];
@@ -10781,6 +10781,11 @@ export interface components {
              *     also has one for containers.
              */
             process?: boolean;
+            /**
+             * @description The nodes whose hosts are known to be switched off. The request is refused unless this
+             *     includes each node in `cut_off` of its dry run.
+             */
+            switched_off?: string[];
         };
         /** @description The last measured CPU and memory usage of replicas or hosts, as the web console shows it. */
         Used: {
@@ -10915,6 +10920,11 @@ export interface components {
              *     names, then the copies of the jobs' other volumes.
              */
             chosen: components["schemas"]["ComparedCopy"][];
+            /**
+             * @description The lost nodes that have the copies which the jobs have used until now. If such a host is
+             *     only cut off from the servers, the jobs still run there.
+             */
+            cut_off?: string[];
             /** @description The jobs that start or restart on the chosen copies now. */
             jobs: string[];
             /** @description Whether a copy that was not chosen has, or may have, newer writes than the chosen copy. */

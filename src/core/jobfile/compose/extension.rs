@@ -91,8 +91,8 @@ pub(super) fn write(service: &ComposeService<'_>, job: &mut MapBuilder, report: 
     }
 }
 
-/// Sets `writers` of a mount, which takes precedence over that of its volume. `is_plain`: it mounts a
-/// named volume without a driver.
+/// Sets `writers` of a mount, which takes precedence over that of its volume, and `disposable` of
+/// one without a volume of its own. `is_plain`: it mounts a named volume without a driver.
 pub(super) fn write_mount(
     item: &Item<'_>,
     mount: &mut MapBuilder,
@@ -113,11 +113,15 @@ pub(super) fn write_mount(
                 mount.put(key, item.node.clone());
                 continue;
             }
+            ("disposable", _) if !is_plain => {
+                mount.put(key, item.node.clone());
+                continue;
+            }
             ("writers", _) => "is not a valid value; use one, many or exclusive",
             ("disposable" | "per_replica" | "move", _) => {
                 "has no effect on a mount; set it for the volume, next to services"
             }
-            _ => "is not a key of a mount; the only valid key is writers",
+            _ => "is not a key of a mount; use writers or disposable",
         };
         item.invalid(report, problem);
     }

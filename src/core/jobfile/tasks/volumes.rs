@@ -232,7 +232,9 @@ fn mount_options(
     let writers = choice("writers", &["one", "many", "exclusive"]);
     options.many_writers = writers.as_deref() == Some("many");
     options.exclusive_writer = writers.as_deref() == Some("exclusive");
-    options.auto_move = choice("move", &["manual", "auto"]).as_deref() == Some("auto");
+    let moves = choice("move", &["manual", "auto"]);
+    options.auto_move = moves.as_deref() == Some("auto");
+    options.manual_move = moves.as_deref() == Some("manual");
     let is_local_volume = matches!(source, VolumeSource::Named(_)) && !options.has_driver();
     for item in ["per_replica", "writers", "move"].into_iter().filter_map(|key| fields.get(key)) {
         if !is_local_volume {
@@ -241,9 +243,9 @@ fn mount_options(
     }
     if let Some(item) = fields.get("disposable")
         && !is_local_volume
-        && !matches!(source, VolumeSource::Path(_))
+        && !matches!(source, VolumeSource::Path(_) | VolumeSource::Own)
     {
-        let message = "applies to host paths, and to named volumes without a driver; remove it";
+        let message = "applies to host paths, and to volumes without a driver; remove it";
         item.invalid(report, message);
     }
     if let Some(item) = fields.get("per_replica")

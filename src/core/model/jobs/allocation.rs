@@ -18,6 +18,7 @@ use crate::time::{Millis, Timestamp};
 use crate::values::resources::Resources;
 use crate::values::small_map::SmallMap;
 use crate::values::sparse::Sparse;
+use crate::volumes::data::DataMount;
 use crate::volumes::volume::VolumeGrant;
 use crate::volumes::writers::DatabaseKind;
 
@@ -445,6 +446,10 @@ pub struct TaskState {
     /// from agents of release 0.4.0, and below format 5.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub databases: Sparse<BTreeMap<u32, DatabaseKind>>,
+    /// The host paths and anonymous volumes in which a task of a service has data on its node. None
+    /// until its agent has looked, and below format 6.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub data: Option<Arc<[DataMount]>>,
 }
 
 impl TaskState {

@@ -112,7 +112,7 @@ pub struct MountOptions {
     /// The options of a named volume's driver.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub driver_opts: BTreeMap<String, String>,
-    /// Whether a replica may start without the data of a named volume.
+    /// Whether a replica may start without the data of the mount.
     #[serde(skip_serializing_if = "is_false")]
     pub disposable: bool,
     /// Whether each replica has its own copy of a named volume.
@@ -124,9 +124,12 @@ pub struct MountOptions {
     /// Whether no two services write to one copy of a named volume, whatever their programs.
     #[serde(skip_serializing_if = "is_false")]
     pub exclusive_writer: bool,
-    /// Whether a named volume is moved when its node is drained.
+    /// Whether a named volume is moved also by a drain that leaves the others.
     #[serde(skip_serializing_if = "is_false")]
     pub auto_move: bool,
+    /// Whether a named volume stays on its node in a drain.
+    #[serde(skip_serializing_if = "is_false")]
+    pub manual_move: bool,
 }
 
 /// A file whose contents come with the job.

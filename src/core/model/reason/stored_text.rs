@@ -119,6 +119,10 @@ pub fn with(reason: &Reason, nested: fn(&Reason) -> String) -> String {
         Reason::NoHealthyVersion { cause } => {
             format!("{}; there is no earlier version that was healthy to go back to", nested(cause))
         }
+        Reason::DataNotReverted { volume, cause } => format!(
+            "{}; not reverted, since the earlier version lacks what was written to volume {volume}",
+            nested(cause)
+        ),
         Reason::PlanFailed { job, cause } => format!("{job}: {}", nested(cause)),
         Reason::EarlierRunActive => "waits until the earlier run has ended".into(),
         Reason::OverlapSkipped => "left out: an earlier run has not ended".into(),

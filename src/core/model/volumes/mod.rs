@@ -2,6 +2,7 @@
 //!
 //! May use `values`, `images` and `projects`.
 
+pub mod data;
 pub mod directory;
 pub mod moves;
 pub mod survey;

@@ -1,42 +1,18 @@
 //! Named volumes that the cluster keeps records of: those whose data is on a node's own disk.
 
-use std::path::{Component, Path};
-
 use serde::{Deserialize, Serialize};
 
 use crate::jobs::allocation::Allocation;
 use crate::jobs::job::{
     JobKind, JobSpec, MountOptions, TaskRuntime, TaskSpec, VolumeMount, VolumeSource,
 };
-use crate::name::{JobId, NodeName, ProjectName};
+use crate::name::{JobId, NodeName, ProjectName, TaskName};
 use crate::projects::project::ISOLATED_VOLUME;
 use crate::values::sparse::static_default;
 
 /// The name prefix of the further copies that a node has of a volume with `per_replica`. No job can
 /// use it.
 pub const FURTHER_COPY: &str = "orch-copy-";
-
-/// The paths of a host at and below which nothing is an application's data.
-const SYSTEM_PATHS: [&str; 12] = [
-    "/dev",
-    "/etc/localtime",
-    "/etc/timezone",
-    "/lib/modules",
-    "/proc",
-    "/run",
-    "/sys",
-    "/tmp",
-    "/var/cache",
-    "/var/log",
-    "/var/run",
-    "/var/tmp",
-];
-
-fn is_system_path(path: &Path) -> bool {
-    let is_below = |system: &&str| path.starts_with(system);
-    !path.components().any(|part| part == Component::ParentDir)
-        && (path.parent().is_none() || SYSTEM_PATHS.iter().any(is_below))
-}
 
 /// Identifies a volume. Containers and processes don't see each other's.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -159,12 +135,17 @@ pub struct VolumeGrant {
     /// the copy is rolled back, so that a new mark causes no new orders.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mark: Option<CopyMark>,
+    /// The writable mounts, by task and target, that are read-only since a service runs on the
+    /// database in them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub read_only: Vec<(TaskName, String)>,
 }
 
 impl VolumeGrant {
     /// The grant of a copy that may be created.
     pub fn new(id: VolumeId, number: u32, writes: bool) -> Self {
-        Self { id, number, writes, expected: None, shares_with: Vec::new(), mark: None }
+        let (shares_with, read_only) = Default::default();
+        Self { id, number, writes, expected: None, shares_with, mark: None, read_only }
     }
 }
 
@@ -244,6 +225,7 @@ impl MountOptions {
             many_writers: false,
             exclusive_writer: false,
             auto_move: false,
+            manual_move: false,
             ..self.clone()
         }
     }
@@ -260,17 +242,6 @@ impl TaskSpec {
             }
             VolumeSource::Tmpfs | VolumeSource::Own => false,
         }
-    }
-
-    /// Whether it can write to a path of the host that is neither the system's nor disposable.
-    pub fn has_host_data(&self) -> bool {
-        self.volumes.iter().any(|mount| {
-            let VolumeSource::Path(path) = &mount.source else { return false };
-            let how = self.options.mounts.get(&mount.target);
-            !mount.read_only
-                && !how.is_some_and(|how| how.disposable)
-                && !is_system_path(Path::new(path))
-        })
     }
 
     /// The volume of a mount, if that is a named one. `isolated` is the task's project, if that is
@@ -343,27 +314,9 @@ impl JobSpec {
     }
 }
 
-/// The commands that let the jobs of a lost copy run again.
-pub fn remedies(name: &str, node: &NodeName, project: &ProjectName, is_on_node: bool) -> String {
-    let to = if is_on_node { node.as_str() } else { "NODE" };
-    format!(
-        "{}; or start without its data: orch volume reset {name} --node {node}{}",
-        restore_remedies(name, to, project),
-        project_flag(project)
-    )
-}
-
-fn project_flag(project: &ProjectName) -> String {
-    if *project == ProjectName::default() { String::new() } else { format!(" -p {project}") }
-}
-
-/// The commands that restore a lost copy on the node `to`.
-pub fn restore_remedies(name: &str, to: &str, project: &ProjectName) -> String {
-    let project = project_flag(project);
-    format!(
-        "restore it with: orch volume restore {name} FILE --node {to}{project}; or: orch backup \
-         restore BACKUP {name} --node {to}{project}"
-    )
+/// The remedy for a lost copy. It finds the newest data in any backup, or else names the reset.
+pub fn recover_command(project: &ProjectName) -> String {
+    format!("orch volume recover -p {project}")
 }
 
 /// Why the jobs of a copy wait whose agent lacks its [`CopyMark`].
@@ -378,12 +331,6 @@ pub fn rolled_back_text(name: &str, node: &NodeName, project: &ProjectName) -> S
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn each_remedy_names_the_project() {
-        let text = remedies("db", &"n1".parse().unwrap(), &"shop".parse().unwrap(), true);
-        assert!(text.split("; ").all(|remedy| remedy.ends_with(" -p shop")), "{text}");
-    }
 
     #[test]
     fn only_a_record_from_before_a_mark_lacks_it() {

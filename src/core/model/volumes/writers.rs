@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::volume::VolumeId;
 use crate::images::image::repository;
 use crate::jobs::job::{JobKind, JobSpec, MountOptions, TaskSpec, UpdateOrder, UpdateStrategy};
-use crate::name::ProjectName;
+use crate::name::{ProjectName, TaskName};
 use crate::values::sparse::static_default;
 
 /// A database whose files only one server may use at a time.
@@ -122,8 +122,14 @@ impl JobSpec {
         mounts
     }
 
-    /// Whether the job runs until it is stopped. Other jobs may write beside a database's server,
-    /// as a backup or a migration does.
+    /// Makes the mount of a task at a target read-only.
+    pub fn make_read_only(&mut self, task: &TaskName, target: &str) {
+        let tasks = self.tasks.iter_mut().filter(|own| own.name == *task);
+        let mounts = tasks.flat_map(|task| &mut task.volumes);
+        mounts.filter(|mount| mount.target == target).for_each(|mount| mount.read_only = true);
+    }
+
+    /// Whether the job runs until it is stopped.
     pub fn is_long_running(&self) -> bool {
         matches!(self.kind, JobKind::Service { .. } | JobKind::System)
     }

@@ -25,7 +25,7 @@ impl ShapeKey {
         let spec = job.spec();
         if !is_independent(state, id, spec)
             || !spec.depends_on.is_empty()
-            || spec.has_local_data()
+            || job.may_have_data()
             || !job.homes.is_empty()
             || job.versions.len() > 1
             || state.allocs_of(id).next().is_some()
@@ -59,7 +59,7 @@ pub(super) fn needs(state: &State, id: &JobId, job: &Job) -> Option<Resources> {
     let is_local = is_independent(state, id, spec)
         && !state.projects().has_quota(&id.project)
         && spec.cluster_task().is_none()
-        && !spec.has_local_data()
+        && !job.may_have_data()
         && job.versions.iter().all(|known| job.runs_current(known.version));
     is_local.then(|| spec.reserved())
 }
@@ -84,7 +84,7 @@ pub(super) fn rank(
     let placed = state.newest_of(id).next().map_or(since, |alloc| alloc.created_at.max(since));
     let may_be_ahead = placed + Millis(OVERDUE_MS) <= now
         || job.spec().kind == JobKind::System
-        || job.spec().has_local_data()
+        || job.may_have_data()
         || (job.spec().placement.gang && state.live_count(id) > 0)
         || (job.versions.len() > 1 && state.ended_count(id) > 0);
     (Reverse(job.spec().priority), !may_be_ahead, since)

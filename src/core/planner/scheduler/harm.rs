@@ -24,7 +24,10 @@ pub(super) type VictimCost = (u8, Harm);
 
 fn is_stranded(state: &State, id: &JobId, job: &Job) -> bool {
     let spec = job.spec();
-    spec.kind == JobKind::System || spec.placement.gang || state.stays_with_data(id, spec)
+    spec.kind == JobKind::System
+        || spec.placement.gang
+        || state.stays_with_data(id, spec)
+        || state.data_homes(id, job).next().is_some()
 }
 
 /// The harm that is usual for an allocation's job, whichever replicas are ready.

@@ -297,10 +297,7 @@ fn a_lost_disk_is_only_replaced_by_a_restore_or_a_reset() {
     assert!(!site.reset("n0"), "it is not missing");
     site.reinstall("n0");
     site.settle();
-    site.assert_waits(
-        "db",
-        &["volume data is missing on n0", "volume restore data", "volume reset data"],
-    );
+    site.assert_waits("db", &["volume data is missing on n0", "orch volume recover -p default"]);
     site.make(&on("n0"));
     site.settle();
     site.assert_waits("db", &["is not the one with its data"]);

@@ -29,7 +29,8 @@ pub struct DrainedVolume<'s> {
     pub order: Result<MoveOrder, String>,
 }
 
-/// Those that are moving, and those with `move: auto`; with `all`, each one that has data.
+/// Those that are moving, and those with `move: auto`; with `all`, each one that has data and
+/// lacks `move: manual`.
 pub fn drained_volumes<'s>(
     state: &'s State,
     node: &'s Node,
@@ -72,10 +73,8 @@ pub fn surveyed_volumes<'s>(
         moving.iter().flat_map(|one| one.members.replicas.clone()).collect();
     let following = state.volumes().on(&node.name).filter(move |(id, volume)| {
         let jobs = volume.users.keys().filter_map(|job| state.job(job));
-        all || jobs
-            .flat_map(|job| state.mounts_of(job.spec(), id))
-            .flatten()
-            .any(|how| how.auto_move)
+        let mut mounts = jobs.flat_map(|job| state.mounts_of(job.spec(), id)).flatten();
+        if all { !mounts.any(|how| how.manual_move) } else { mounts.any(|how| how.auto_move) }
     });
     let copies = following.flat_map(|(id, volume)| {
         let here =

@@ -11,6 +11,7 @@ use crate::limits::MOVE_VOLUMES_MAX;
 use crate::model::jobs::job::{JobKind, JobSpec, VolumeSource};
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::values::resources::ByteSize;
+use crate::model::volumes::data::DataMount;
 use crate::model::volumes::moves::InactiveStatus;
 use crate::model::volumes::volume::VolumeId;
 use crate::scheduler::{Fleet, NodeRefusal, PlacementRequest, PreparedNodes, refusal_when_empty};
@@ -160,6 +161,11 @@ impl<'s> NodeChoice<'s> {
             }
             if state.has_home(job.spec()) {
                 nodes.extend(job.homes.get(index).cloned());
+            }
+            if let Some(home) = state.data_home(id, job.spec(), *index)
+                && home.mounts(job.spec()).any(|mount| matches!(mount, DataMount::HostPath(_)))
+            {
+                nodes.insert(home.node.clone());
             }
             if let Some(home) = job.volume_nodes.get(index)
                 && self.has_anonymous(home, id, *index)

@@ -50,6 +50,8 @@ pub enum RecoveryObstacle {
     UnknownWriter { id: String, restore: String },
     #[error("{why}; check that the target lists all files, or for older data: {restore}")]
     UnlistedSnapshot { why: String, restore: String },
+    #[error("{loss}; for that: {restore}")]
+    OpenLoss { loss: String, restore: String },
     #[error("it has a copy of unknown age on {node}; to continue with that: {command}")]
     SpareCopy { node: NodeName, command: String },
     #[error(

@@ -171,6 +171,7 @@ impl<'i> SourceSearch<'i> {
         let series = self.record(one).and_then(VolumeCopy::series);
         let mut all = self.snapshots(one, series);
         all.retain(|it| (series.is_some() || !it.is_unused()) && !self.is_of_other_copy(one, it));
+        all.retain(|it| !self.record(one).is_some_and(|known| known.has_undone(it.at())));
         let table = self.state.volumes();
         let Some(volume) = table.get(&one.id) else { return all };
         // With the copies of several replicas, only a move shows which one an old copy belongs to.
@@ -343,6 +344,16 @@ impl<'i> SourceSearch<'i> {
                 let why = last.describe_unlisted();
                 return Err(RecoveryObstacle::UnlistedSnapshot { why, restore });
             }
+            if let Some(RepositoryContents::Listed { losses, .. }) =
+                self.inputs.repositories.get(*backup)
+                && let Some(loss) = losses.iter().find(|loss| loss.series == item.series)
+                && loss.at < snapshot.at
+            {
+                let command = backup.command("restore");
+                let restore =
+                    format!("{command} {} --node NODE --snapshot {}", item.name, loss.snapshot);
+                return Err(RecoveryObstacle::OpenLoss { loss: loss.to_string(), restore });
+            }
             let is_in_snapshot = |known: &VolumeCopy| {
                 snapshot.items.iter().any(|item| known.series() == Some(item.series.as_str()))
             };
@@ -419,16 +430,12 @@ impl<'i> SourceSearch<'i> {
             let node = &one.copy.node;
             texts.push(format!("if its disk is only not mounted on {node}, mount that instead"));
         }
-        if let RecoverySource::Snapshot { backup, item, .. } = chosen
-            && let Some(RepositoryContents::Listed { losses, .. }) =
-                self.inputs.repositories.get(*backup)
-            && let Some(loss) = losses.iter().find(|loss| loss.series == item.series)
-        {
-            let restore = backup.command("restore");
-            texts.push(format!(
-                "{loss}; for that: {restore} {} --snapshot {}",
-                item.name, loss.snapshot
-            ));
+        let known = self.record(one);
+        let of_copy = self.snapshots(one, known.and_then(VolumeCopy::series));
+        let undone = of_copy.iter().find(|it| known.is_some_and(|known| known.has_undone(it.at())));
+        if let Some(RecoverySource::Snapshot { snapshot, .. }) = undone {
+            let id = snapshot.short_id();
+            texts.push(format!("snapshot {id} is later, but a restore has undone its writes"));
         }
         let name = one.name();
         self.warnings.extend(texts.into_iter().map(|text| format!("volume {name}: {text}")));

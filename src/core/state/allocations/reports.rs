@@ -56,13 +56,14 @@ impl ApplyContext<'_> {
             _ => Reason::Text(text).into(),
         };
         let spec = self.state.spec_of(&alloc).cloned();
+        let has_data = self.state.has(Rule::DataHomes);
         alloc.tasks = report
             .tasks
             .iter()
             .filter(|(name, _)| {
                 spec.as_ref().is_none_or(|spec| spec.tasks.iter().any(|task| task.name == **name))
             })
-            .map(|(name, task)| (name.clone(), truncate_task_state(task)))
+            .map(|(name, task)| (name.clone(), truncate_task_state(task, has_data)))
             .collect();
         if before.status != alloc.status {
             alloc.changed_at = at;
@@ -127,6 +128,7 @@ impl ApplyContext<'_> {
         spec.iter().for_each(|spec| self.pin_images(&mut alloc, spec));
         spec.iter().for_each(|spec| self.record_mounts(&before, &alloc, spec));
         self.record_arrival(&alloc);
+        self.record_data_home(&alloc);
         spec.iter().for_each(|spec| self.record_databases(&before, &alloc, spec));
         spec.iter().for_each(|spec| self.record_turns(&before, &alloc, spec));
         self.record_exits(&before, &alloc);
@@ -148,14 +150,17 @@ impl ApplyContext<'_> {
     }
 }
 
-fn truncate_task_state(task: &TaskState) -> TaskState {
+/// Without `has_data`, it lacks what servers of the release before would drop.
+fn truncate_task_state(task: &TaskState, has_data: bool) -> TaskState {
     let outputs: usize = task.outputs.iter().map(|(name, value)| name.len() + value.len()).sum();
     let outputs =
         if outputs <= RUN_VALUES_BYTES_MAX { task.outputs.clone() } else { Default::default() };
     let mut exits = task.exits.clone();
     exits.iter_mut().for_each(|exits| exits.truncate());
     let databases = task.databases.iter().take(VOLUMES_MAX).map(|(place, kind)| (*place, *kind));
+    let data = task.data.as_ref().filter(|_| has_data);
     TaskState {
+        data: data.map(|all| all.iter().take(VOLUMES_MAX).cloned().collect()),
         outputs,
         databases: BTreeMap::from_iter(databases).into(),
         exits,

@@ -8,7 +8,7 @@ use crate::model::jobs::job::{JobSpec, SharedNetwork};
 use crate::model::name::{JobId, NetworkName};
 use crate::model::projects::ownership::ClusterName;
 use crate::state::State;
-use crate::state::volumes::{MountStorage, UnusedData};
+use crate::state::volumes::{MountStorage, OlderVolume, UnusedData};
 
 /// New settings of a Compose network that is in use. An agent recreates a network only while it is
 /// empty.
@@ -39,6 +39,8 @@ pub enum ReturnConflict {
     Network(NetworkConflict),
     #[error("job {0}: {1}")]
     EmptyVolume(JobId, Box<UnusedData>),
+    #[error("{}", .0.refusal())]
+    OlderVolume(Box<OlderVolume>),
 }
 
 fn networks(job: &JobSpec) -> impl Iterator<Item = (ClusterName, &NetworkName, &SharedNetwork)> {
@@ -99,7 +101,7 @@ impl State {
     }
 
     /// The first conflict of a rollback or an undo. An earlier version may do without a volume that
-    /// was added since, but must not get an empty one in place of one with data.
+    /// was added since, but must not get an empty or older one in place of one with data.
     pub fn return_conflict(
         &self,
         jobs: &[&JobSpec],
@@ -109,6 +111,9 @@ impl State {
         let has_not_joined = |id: &JobId| returning.contains(id) && self.live_count(id) == 0;
         if let Some(conflict) = self.network_conflicts(jobs, &has_not_joined).into_iter().next() {
             return Some(ReturnConflict::Network(conflict));
+        }
+        if let Some(older) = jobs.iter().find_map(|job| self.older_volume(job)) {
+            return Some(ReturnConflict::OlderVolume(Box::new(older)));
         }
         if accepts_empty {
             return None;

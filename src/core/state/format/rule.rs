@@ -324,5 +324,13 @@ rules! {
         WholeReleases,
         /// The services and system jobs of a rehearsal's snapshot start only on request.
         PausedServices,
+        /// A replica of a service stays with the host paths and anonymous volumes that have its data.
+        DataHomes,
+        /// No revert or restore takes a service to a volume that lacks its later writes.
+        OlderVolumes,
+        /// A batch job or a step gets the files of a running database read-only.
+        GuardedDatabases,
+        /// A mount can have `move: manual`.
+        ManualMoves,
     }
 }

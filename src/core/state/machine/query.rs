@@ -332,6 +332,9 @@ impl State {
             None => spec.clone(),
         };
         self.add_working_dirs(alloc, &mut spec);
+        for (task, target) in alloc.grant.volumes.iter().flat_map(|grant| &grant.read_only) {
+            Arc::make_mut(&mut spec).make_read_only(task, target);
+        }
         let mut owners = self.labelled_names(&spec);
         for grant in alloc.grant.volumes.iter().filter(|grant| grant.number > 0) {
             Arc::make_mut(&mut spec).tasks.iter_mut().for_each(|task| alloc.name_copies(task));

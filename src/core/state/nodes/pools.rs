@@ -185,7 +185,8 @@ impl State {
                     found.insert(node, id);
                 }
             }
-            for node in job.volume_nodes.values() {
+            let reported = self.data_homes(id, job).map(|(_, home)| &home.node);
+            for node in job.volume_nodes.values().chain(reported) {
                 found.insert(node, id);
             }
         }

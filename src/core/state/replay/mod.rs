@@ -10,4 +10,4 @@ mod volumes;
 
 pub(crate) use self::agents::AgentFeature;
 pub(crate) use self::cells::CellCount;
-pub(crate) use self::volumes::other_copy_refusal;
+pub(crate) use self::volumes::{other_copy_refusal, remedies};

@@ -4,7 +4,7 @@ use crate::State;
 use crate::format::Rule;
 use crate::machine::apply::ApplyContext;
 use crate::model::jobs::allocation::{Desired, StopReason};
-use crate::model::name::{JobId, NodeName};
+use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::volumes::volume::{VolumeEvent, VolumeId};
 use crate::volumes::CopyId;
 
@@ -41,5 +41,22 @@ pub(crate) fn other_copy_refusal(name: &str, node: &NodeName) -> String {
     format!(
         "{node} has another copy of volume {name}; choose another node, or delete its data: \
          orch volume rm {name} --node {node}"
+    )
+}
+
+/// The commands for a lost copy in a refusal.
+pub(crate) fn remedies(
+    name: &str,
+    node: &NodeName,
+    project: &ProjectName,
+    is_on_node: bool,
+) -> String {
+    let to = if is_on_node { node.as_str() } else { "NODE" };
+    let flag =
+        if *project == ProjectName::default() { String::new() } else { format!(" -p {project}") };
+    format!(
+        "restore it with: orch volume restore {name} FILE --node {to}{flag}; or: orch backup \
+         restore BACKUP {name} --node {to}{flag}; or start without its data: orch volume reset \
+         {name} --node {node}{flag}"
     )
 }

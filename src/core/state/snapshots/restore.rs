@@ -18,6 +18,7 @@ use crate::machine::table::Table;
 use crate::model::access::KeyId;
 use crate::model::name::ProjectName;
 use crate::model::time::{TimeShift, Timestamp};
+use crate::volumes::OlderVolume;
 use crate::{ApplyContext, Event, Rejected, RejectedCode, Reply, State};
 
 /// What a restore replaces.
@@ -49,6 +50,18 @@ impl State {
     /// Whether the servers have a key in their keyrings.
     pub(crate) fn has_key(&self, id: &KeyId) -> bool {
         self.secrets.keys().contains(id) || self.access.sealed_by().any(|own| own == *id)
+    }
+
+    /// The older volumes to which the restore of a snapshot would take services.
+    pub fn older_volumes_in<'s>(
+        &'s self,
+        saved: &'s Self,
+        options: &'s RestoreOptions,
+    ) -> impl Iterator<Item = OlderVolume> {
+        let jobs = saved.jobs().filter(|(id, job)| {
+            !job.purged && options.project.as_ref().is_none_or(|only| id.project == *only)
+        });
+        jobs.filter_map(|(_, job)| self.older_volume(job.spec()))
     }
 
     /// When the last chunk of an incomplete snapshot arrived.
@@ -145,6 +158,9 @@ impl ApplyContext<'_> {
         self.with_uploaded(upload, |all, saved| {
             if !options.without_keys && options.project.is_none() {
                 all.check_restored_keys(&saved)?;
+            }
+            if let Some(older) = all.state.older_volumes_in(&saved, options).next() {
+                return Err(Rejected::new(RejectedCode::Conflict, older.refusal()));
             }
             all.restore(saved, options)
         })

@@ -1,7 +1,7 @@
 //! The words that lead an operator to `orch volume use`. None of them names the removal of a copy
 //! as the way to choose, since the operator may not know yet which one has the data.
 
-use super::binding::VolumeWait;
+use super::binding::{CopyCondition, VolumeWait};
 use super::table::CopyId;
 use crate::model::name::{NodeName, ProjectName};
 use crate::model::nodes::node::NodeState;
@@ -10,14 +10,9 @@ use crate::model::volumes::volume::VolumeId;
 use crate::state::State;
 use crate::state::format::Rule;
 
-/// The usual cause of a copy that its node no longer has. The other remedies follow it.
+/// The usual cause of a copy that its node no longer has. The remedy follows it.
 pub(super) const UNMOUNTED_DISK: &str =
     "its disk may not be mounted, or an old one is mounted over it: mount or unmount that, or ";
-
-/// The remedy for all missing volumes of a project. Those for one volume follow it.
-pub(super) fn recover_advice(project: &ProjectName) -> String {
-    format!("run: orch volume recover -p {project}; or ")
-}
 
 /// What to do about a node that has not listed its volumes.
 pub(super) fn listing_advice(node: &NodeName, is_connected: bool) -> String {
@@ -41,9 +36,11 @@ impl VolumeWait {
             Self::Choice { volume, command: None, .. } => {
                 format!("{self}, or remove the others: orch volume rm {volume} --node NODE")
             }
-            Self::Missing { project, .. } => {
-                let text = self.to_string().replacen(UNMOUNTED_DISK, "", 1);
-                text.replacen(&recover_advice(project), "", 1)
+            Self::Missing { volume, project, node, status } => {
+                let text = self.to_string();
+                let (what, _) = text.split_once("; ").unwrap_or_default();
+                let is_on_node = *status != CopyCondition::NodeRemoved;
+                format!("{what}; {}", crate::replay::remedies(volume, node, project, is_on_node))
             }
             Self::Listing { volume, node, .. } => {
                 Self::Listing { volume: volume.clone(), node: node.clone(), is_connected: false }

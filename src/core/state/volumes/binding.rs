@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use super::OperationKind;
-use super::advice::{UNMOUNTED_DISK, listing_advice, recover_advice, use_command};
+use super::advice::{UNMOUNTED_DISK, listing_advice, use_command};
 use super::table::{CopyId, CopyStatus, RecordOrigin, Volume, VolumeUser};
 use crate::model::jobs::allocation::Allocation;
 use crate::model::jobs::job::{JobKind, JobSpec, VolumeSource};
@@ -13,7 +13,9 @@ use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::nodes::node::{Node, NodeState};
 use crate::model::runs::workflow::StepAction;
 use crate::model::sources::source::ItemKey;
-use crate::model::volumes::volume::{VolumeGrant, VolumeId, VolumeUse, remedies, rolled_back_text};
+use crate::model::volumes::volume::{
+    VolumeGrant, VolumeId, VolumeUse, recover_command, rolled_back_text,
+};
 use crate::state::format::Rule;
 use crate::state::{Job, State};
 
@@ -107,8 +109,6 @@ impl fmt::Display for VolumeWait {
                  it, then: orch volume confirm",
             ),
             Self::Missing { volume, project, node, status } => {
-                let remedies =
-                    remedies(volume, node, project, *status != CopyCondition::NodeRemoved);
                 match *status {
                     CopyCondition::NodeRemoved => {
                         write!(f, "volume {volume} was on {node}, which was removed")
@@ -119,7 +119,7 @@ impl fmt::Display for VolumeWait {
                     _ => write!(f, "volume {volume} is missing on {node}"),
                 }?;
                 let hint = if *status == CopyCondition::NodeRemoved { "" } else { UNMOUNTED_DISK };
-                write!(f, "; {hint}{}{remedies}", recover_advice(project))
+                write!(f, "; {hint}run: {}", recover_command(project))
             }
             Self::Choice { volume, copies, more, command } => {
                 write!(f, "volume {volume} has several copies: {}", copies.join("; "))?;
@@ -269,6 +269,7 @@ impl State {
     /// Whether data that has to be kept is on a node.
     pub fn has_data_on(&self, node: &NodeName) -> bool {
         self.volume_on(node).is_some()
+            || self.data_homes_on(node).next().is_some()
             || self.jobs().any(|(_, job)| {
                 job.homes.values().any(|home| home == node) && self.keeps_homes(job.spec())
             })
@@ -300,9 +301,10 @@ impl State {
         index: u32,
     ) -> Result<Option<&NodeName>, VolumeWait> {
         let replica = Replica::new(id, spec, index);
+        let reported = self.data_home(id, spec, index).map(|home| &home.node);
         if !spec.has_local_data() || spec.kind == JobKind::System {
-            // It has no data on a node, or runs on each node with the copy that is there.
-            let node = self.node_during_moves(replica, None)?;
+            // It has no named volume, or runs on each node with the copy that is there.
+            let node = self.node_during_moves(replica, reported)?;
             let node = self.node_during_operations(replica, &[], node)?;
             return self.unconfirmed_wait(replica, &[]).map_or(Ok(node), Err);
         }
@@ -314,7 +316,7 @@ impl State {
             let node = self.job(id)?.homes.get(&index)?;
             if self.has_home(spec) { Some(node) } else { None }
         };
-        let bound = copies.first().map(|(_, copy)| &copy.node).or_else(home);
+        let bound = copies.first().map(|(_, copy)| &copy.node).or_else(home).or(reported);
         let node = self.node_during_moves(replica, bound)?;
         let node = self.node_during_operations(replica, &copies, node)?;
         let wait = self.unconfirmed_wait(replica, &copies);

@@ -138,7 +138,10 @@ impl Change for VolumeChange {
             Self::NodesConfirmed => context.confirm_nodes(),
             Self::Reset { id, copies } => {
                 context.state.check_reset(id, copies)?;
-                copies.iter().for_each(|copy| context.reset_copy(id, copy));
+                for copy in copies {
+                    context.reset_copy(id, copy);
+                    context.record_consent(id, copy);
+                }
             }
         }
         context.prune_dropped_volumes();
@@ -439,6 +442,7 @@ impl ApplyContext<'_> {
         let continues = saved.is_none() || saved == replaced || saved.as_ref() == Some(&copy);
         known.backup = if continues { from.cloned().map(Into::into) } else { None };
         known.is_disposable = false;
+        self.record_consent(id, &copy);
         self.emit_volume(id, &copy, VolumeEvent::Restored);
         if let Some(replaced) = replaced {
             self.replace_copy(id, &replaced, &copy);

@@ -12,6 +12,9 @@
 //! that was rolled back. `operations` has the restores, uploads, removals and recoveries. Start at
 //! `table`.
 //!
+//! `homes` keeps a replica with its host paths and anonymous volumes, and `older` a service from a
+//! volume that lacks its later writes.
+//!
 //! The folder also has `anonymous`. May use `allocations`.
 //!
 //! What always holds:
@@ -40,10 +43,12 @@ mod dropped;
 mod frameworks;
 mod handover;
 mod history;
+mod homes;
 mod lost_writes;
 mod marks;
 mod mounts;
 mod moves;
+mod older;
 mod operations;
 mod pinned;
 mod recovery;
@@ -63,9 +68,11 @@ pub(crate) use self::dropped::DroppedVolumeTable;
 pub use self::dropped::{DroppedVolume, UnusedData};
 pub use self::handover::HandoverTarget;
 pub use self::history::{CopyEnd, CopyOrigin, CopyOriginKind, FormerCopy};
+pub use self::homes::DataHome;
 pub use self::marks::ListedMark;
 pub use self::mounts::MountStorage;
 pub use self::moves::{MoveChange, MoveStep, STABLE_MIN};
+pub use self::older::OlderVolume;
 pub use self::operations::{
     AnonymousMount, OperationChange, OperationFault, OperationKind, OperationOrder, OperationPhase,
     OperationProgress, OperationRecord, OperationResult, OperationSnapshot, OperationSource,
@@ -74,3 +81,4 @@ pub use self::operations::{
 pub use self::table::{
     CopyId, CopyStatus, SavedCopy, Volume, VolumeCopy, VolumeTable, VolumeUser, VolumeWrite,
 };
+pub use self::writers::GuardedMount;

@@ -130,6 +130,7 @@ impl ApplyContext<'_> {
             copy.is_disposable = is_disposable;
             copy.is_substitute |= is_substitute;
         }
+        self.state.guard_databases(spec, node, &mut grants);
         self.record_creation(&grants, node);
         self.state.expect_identities(&mut grants, node);
         grants

@@ -114,6 +114,9 @@ pub struct VolumeCopy {
     pub is_unrecovered: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) mark: Option<ReportedMark>,
+    /// An operator has chosen, reset or restored it since a service last left its volume.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_agreed: bool,
 }
 
 /// What is known of a copy.
@@ -185,6 +188,13 @@ impl VolumeCopy {
     pub fn series(&self) -> Option<&str> {
         let saved = self.backup.as_ref().map(|last| &*last.series);
         saved.or(self.own_series.as_deref()).or(self.identity.id())
+    }
+
+    /// Whether a snapshot of this time has writes that the copy's restore has undone.
+    pub fn has_undone(&self, saved_at: Timestamp) -> bool {
+        let restored = self.backup.as_deref().filter(|last| last.is_restored);
+        let times = restored.zip(self.origin.as_ref());
+        times.is_some_and(|(source, origin)| source.at < saved_at && saved_at < origin.at)
     }
 
     /// Whether its node has reported that it is gone.

@@ -6,10 +6,21 @@
 use std::sync::Arc;
 
 use crate::model::jobs::allocation::Allocation;
-use crate::model::jobs::job::{JobSpec, UpdateOrder};
+use crate::model::jobs::job::{JobKind, JobSpec, UpdateOrder, VolumeSource};
+use crate::model::name::{JobId, NodeName};
+use crate::model::volumes::volume::VolumeGrant;
 use crate::model::volumes::writers::{DatabaseKind, WriteMount, WriterPolicy};
+use crate::state::format::Rule;
 use crate::state::machine::cost;
-use crate::state::{ApplyContext, Job};
+use crate::state::{ApplyContext, Job, State};
+
+/// A writable mount that is read-only, since a service runs on the database in it.
+#[derive(Debug)]
+pub struct GuardedMount<'s> {
+    pub mount: WriteMount<'s>,
+    pub database: DatabaseKind,
+    pub service: JobId,
+}
 
 impl Job {
     /// The database in the volume of a mount, whose name is that in the job file.
@@ -72,6 +83,96 @@ impl Job {
 
 fn reported(alloc: &Allocation, mount: &WriteMount<'_>) -> Option<DatabaseKind> {
     alloc.tasks.get(&mount.task.name)?.databases.get(&mount.position).copied()
+}
+
+impl State {
+    /// The mounts of containers that have files in common with a running database. `at` has the node
+    /// and the copies that `spec` gets; without it, any copy counts.
+    fn database_mounts<'s>(
+        &self,
+        spec: &'s JobSpec,
+        at: Option<(&NodeName, &[VolumeGrant])>,
+        is_exempt: impl Fn(&WriteMount<'_>, &WriteMount<'_>) -> bool,
+    ) -> Vec<GuardedMount<'s>> {
+        let isolated = |spec: &JobSpec| self.isolated_as(&spec.id()).is_some();
+        let guarded = |mount: WriteMount<'s>| {
+            let id = &mount.directory.volume;
+            // A process has no mounts that could be read-only.
+            let volume = self.volumes.get(id).filter(|_| !id.is_process)?;
+            let copies = volume.copies.keys().filter(|copy| {
+                at.is_none_or(|(node, grants)| {
+                    copy.node == *node
+                        && grants.iter().any(|it| it.id == *id && it.number == copy.number)
+                })
+            });
+            let mut holders = copies.flat_map(|copy| self.holders(id, copy));
+            let (database, service) = holders.find_map(|alloc| {
+                let other = self.spec_of(alloc).filter(|other| other.is_long_running())?;
+                let mut all = other.write_mounts(isolated(other).then_some(&other.project));
+                all.retain(|own| {
+                    own.directory.shared_with(&mount.directory).is_some()
+                        && own.policy.max(mount.policy) != WriterPolicy::Many
+                        && !is_exempt(own, &mount)
+                });
+                // The job's record outlasts a replica whose replacement has not been searched yet.
+                let recorded = |own: &WriteMount<'_>| {
+                    let VolumeSource::Named(name) = &own.task.volumes[own.position as usize].source
+                    else {
+                        return None;
+                    };
+                    let is_unsearched = alloc.tasks.values().all(|task| task.databases.is_empty());
+                    self.job(&alloc.job)?.databases.get(name).copied().filter(|_| is_unsearched)
+                };
+                let kind =
+                    all.iter().find_map(|own| reported(alloc, own).or_else(|| recorded(own)));
+                Some((kind?, alloc.job.clone()))
+            })?;
+            Some(GuardedMount { mount, database, service })
+        };
+        let mounts = spec.write_mounts(isolated(spec).then_some(&spec.project));
+        mounts.into_iter().filter_map(guarded).collect()
+    }
+
+    /// The mounts that a command in a new container of an allocation gets read-only.
+    pub fn guarded_for_command<'s>(
+        &self,
+        spec: &'s JobSpec,
+        alloc: &Allocation,
+    ) -> Vec<GuardedMount<'s>> {
+        self.database_mounts(spec, Some((&alloc.node, &alloc.grant.volumes)), |_, _| false)
+    }
+
+    /// The same for a batch job or a step, with these copies on a node or else with any. One that
+    /// runs the database's own program is left to its agent, which lets it wait.
+    pub fn guarded_for_run<'s>(
+        &self,
+        spec: &'s JobSpec,
+        at: Option<(&NodeName, &[VolumeGrant])>,
+    ) -> Vec<GuardedMount<'s>> {
+        let is_run = matches!(spec.kind, JobKind::Batch { .. })
+            && self.frameworks.of_job(&spec.id()).is_none();
+        if !is_run || !self.has(Rule::GuardedDatabases) {
+            return Vec::new();
+        }
+        self.database_mounts(spec, at, |server, own| server.task.has_same_command(own.task))
+    }
+
+    /// Records in the grants of a new allocation which of its mounts are read-only.
+    pub(super) fn guard_databases(
+        &self,
+        spec: &JobSpec,
+        node: &NodeName,
+        grants: &mut [VolumeGrant],
+    ) {
+        if grants.is_empty() {
+            return;
+        }
+        for GuardedMount { mount, .. } in self.guarded_for_run(spec, Some((node, grants))) {
+            for grant in grants.iter_mut().filter(|grant| grant.id == mount.directory.volume) {
+                grant.read_only.push((mount.task.name.clone(), mount.target.to_owned()));
+            }
+        }
+    }
 }
 
 impl ApplyContext<'_> {

@@ -23,6 +23,8 @@ use crate::query::ConsistencyChoice;
 
 /// The `reason_code` of a refusal that `accept_empty` overrides.
 pub const EMPTY_VOLUME: &str = "empty_volume";
+/// The `reason_code` of a refusal that ends when the older volume is chosen.
+pub const OLDER_VOLUME: &str = "older_volume";
 /// The `reason_code` of a refusal that ends when the services of a network have stopped.
 pub const NETWORK_IN_USE: &str = "network_in_use";
 

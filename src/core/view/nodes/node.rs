@@ -112,7 +112,7 @@ pub struct NodeStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drain: Option<DrainRow>,
     /// Warnings about draining this node, which moves its replicas to other nodes. Anonymous
-    /// (unnamed) volumes may stay behind, unless the drain request sets `move_volumes`. A service
+    /// (unnamed) volumes may stay behind, if the drain request turns `move_volumes` off. A service
     /// whose image was built or loaded on this node may get a different image on its new node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub drain_warnings: Vec<String>,
@@ -139,8 +139,8 @@ pub struct DrainRow {
     /// The allocations on the node that have not ended yet. Those that can't move are listed first.
     #[serde(default)]
     pub left: Vec<DrainLeft>,
-    /// The volumes that the drain moves to other nodes, and that have not arrived there yet. Only
-    /// the first 50 are listed.
+    /// The data that is still on the node: the volumes that have not arrived on another node yet,
+    /// and the data that does not move. Only the first 50 entries are listed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<crate::volumes::moves::DrainVolume>,
 }
@@ -197,9 +197,23 @@ pub struct DrainRequest {
     /// on the node are stopped at once [default: never].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline: Option<String>,
-    /// Whether to move the data of named volumes to other nodes together with their jobs. If true,
-    /// all named volumes move, except caches that job files mark as `disposable`. If false, only
-    /// the volumes that job files mark with `move: auto` move.
+    /// Whether to move volumes to other nodes together with their jobs [default: true]. If true,
+    /// all volumes with data move, except those that job files mark as `disposable` or with
+    /// `move: manual`. If false, only the volumes that job files mark with `move: auto` move.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub move_volumes: Option<bool>,
+}
+
+/// The `reason_code` of a refusal that `switched_off` overrides.
+pub const HOST_MAY_RUN: &str = "host_may_run";
+
+/// Parameters of a request to remove a node.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct RemoveNode {
+    /// Whether the node's host is known to be switched off. This is required if the node is lost
+    /// and has the data of a job. A host that is only cut off from the servers continues to write
+    /// to that data, so the job could run twice.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub move_volumes: bool,
+    pub switched_off: bool,
 }

@@ -26,6 +26,10 @@ pub struct UseVolume {
     /// before, and the data that the move has brought.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_move: Option<LostMoveEnd>,
+    /// The nodes whose hosts are known to be switched off. The request is refused unless this
+    /// includes each node in `cut_off` of its dry run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub switched_off: Vec<String>,
     /// Whether to only check the request and return what it would do, without changing anything.
     #[serde(default)]
     pub dry_run: bool,
@@ -60,6 +64,10 @@ pub struct VolumeChoice {
     pub jobs: Vec<String>,
     /// Whether a copy that was not chosen has, or may have, newer writes than the chosen copy.
     pub leaves_newer_writes: bool,
+    /// The lost nodes that have the copies which the jobs have used until now. If such a host is
+    /// only cut off from the servers, the jobs still run there.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub cut_off: Vec<String>,
     /// Warnings about the consequences of the choice. For example, a warning can say that the jobs
     /// will start without some of their data, or that the jobs may still be running on a lost node.
     pub warnings: Vec<String>,

@@ -162,7 +162,7 @@ open_enum! {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DrainVolume {
     /// The volume's name in the container engine, such as Docker. An anonymous (unnamed) volume
-    /// that is deleted with its container is shown as `REPLICA:PATH`, with its mount path. One
+    /// that does not move, and a path of the host, are shown as `REPLICA:PATH`. One
     /// entry named `(anonymous)` stands for all anonymous volumes that the node's agent has not yet
     /// checked for files.
     pub name: String,
@@ -186,7 +186,6 @@ pub struct DrainVolume {
 #[into_params(parameter_in = Query)]
 pub struct PlanDrain {
     /// Whether the drain would move all of the node's volumes, not only those that have `move:
-    /// auto` in their job file.
-    #[serde(default)]
-    pub move_volumes: bool,
+    /// auto` in their job file [default: true].
+    pub move_volumes: Option<bool>,
 }

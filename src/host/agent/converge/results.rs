@@ -110,6 +110,9 @@ impl AllocReconciler {
             Event::Scraped { key, error } => {
                 self.update_task(&key, |task, _| task.state.scrape_error = error.into());
             }
+            Event::DataFound { key, found } => {
+                self.update_task(&key, |task, _| task.state.data = Some(found));
+            }
             Event::UsageRead { key, usage, problem } => {
                 self.update_task(&key, |task, _| {
                     task.state.usage.raise_to(&usage);

@@ -268,6 +268,11 @@ impl Task {
         self.handle.as_deref()
     }
 
+    /// The volumes that its image declares, if that is known.
+    pub(crate) fn image_volumes(&self) -> Option<&[String]> {
+        Some(&self.state.image.as_ref()?.config.volumes)
+    }
+
     pub(crate) fn warning(&self) -> &str {
         &self.warning
     }

@@ -247,6 +247,13 @@ impl Runtime for Docker {
         Some(self)
     }
 
+    fn anonymous_directories<'a>(
+        &'a self,
+        handle: &'a str,
+    ) -> RuntimeFuture<'a, Vec<crate::agent::volumes::data::AnonymousDirectory>> {
+        Box::pin(self.volume_directories(handle))
+    }
+
     fn writer_probe(&self) -> Option<&dyn crate::agent::volumes::writer_probe::WriterProbe> {
         Some(self)
     }

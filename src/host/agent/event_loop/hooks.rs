@@ -10,6 +10,7 @@ use tokio::task::AbortHandle;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::EventLoop;
+use super::data_watch::DataWatch;
 use super::mount_watch::MountWatch;
 use super::questions::QuestionRelay;
 use super::refresh::FileRefresh;
@@ -21,8 +22,15 @@ use crate::agent::tasks::launch_spec::TaskKey;
 use crate::agent::tasks::runtime::Runtime;
 use crate::model::jobs::job::TaskSpec;
 
-const HOOKS: &[&dyn TaskHook] =
-    &[&StepWatchdog, &QuestionRelay, &SecretRenewal, &FileRefresh, &MountWatch, &VolumeRecheck];
+const HOOKS: &[&dyn TaskHook] = &[
+    &StepWatchdog,
+    &QuestionRelay,
+    &SecretRenewal,
+    &FileRefresh,
+    &MountWatch,
+    &VolumeRecheck,
+    &DataWatch,
+];
 
 pub(super) trait TaskHook: Sync {
     /// Unique among the hooks.

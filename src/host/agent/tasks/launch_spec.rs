@@ -500,6 +500,7 @@ mod tests {
             expected: None,
             shares_with: Vec::new(),
             mark: None,
+            read_only: Vec::new(),
         });
         let assignment = Assignment {
             id: AllocId(7),

@@ -319,6 +319,14 @@ pub trait Runtime: std::any::Any + Send + Sync + std::fmt::Debug {
         None
     }
 
+    /// The directories of a container's volumes. The caller leaves out those of named ones.
+    fn anonymous_directories<'a>(
+        &'a self,
+        _handle: &'a str,
+    ) -> RuntimeFuture<'a, Vec<crate::volumes::data::AnonymousDirectory>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
+
     /// What it can find out about the writers of its volumes; none if it is simulated.
     fn writer_probe(&self) -> Option<&dyn crate::volumes::writer_probe::WriterProbe> {
         None

@@ -11,15 +11,17 @@ mod probe;
 mod records;
 mod scan;
 
-pub(crate) use self::disks::{MissingDisks, is_share, missing_disks_in};
+pub(crate) use self::disks::{MissingDisks, is_on_share, is_share, missing_disks_in};
 pub(crate) use self::mounts::{MountEntry, MountOwner, mounts_in, sandbox_of, shown_devices};
 pub(crate) use self::probe::{DiskLayout, UNKNOWN_WORD, VolumeProbe};
 pub(crate) use self::records::DirectoryRecords;
-pub(crate) use self::scan::{KERNEL_TYPES, directory_key, has_files, is_reachable};
+pub(crate) use self::scan::{
+    KERNEL_TYPES, directory_key, has_files, has_files_since, is_reachable,
+};
 use super::staging::exchanged_volume;
 use crate::model::jobs::allocation::ReportKind;
 use crate::model::jobs::job::TaskSpec;
-use crate::model::volumes::volume::{VolumeId, VolumeIdentity, remedies, rolled_back_text};
+use crate::model::volumes::volume::{VolumeId, VolumeIdentity, recover_command, rolled_back_text};
 use crate::tasks::launch_spec::{LaunchSpec, TaskOwner};
 use crate::tasks::runtime::{Runtime, RuntimeError};
 
@@ -108,8 +110,8 @@ async fn check_identities(runtime: &dyn Runtime, order: &LaunchSpec) -> Result<(
                 let node = &order.owner.node;
                 let text = format!(
                     "volume {name} on {node} had a separate disk, so --no-volume-disks does not \
-                     apply; run the agent as root with the engine's directory, or {}",
-                    remedies(name, node, &order.job.project, true)
+                     apply; run the agent as root with the engine's directory, or run: {}",
+                    recover_command(&order.job.project)
                 );
                 return Err(RuntimeError::VolumeNotReady(ReportKind::VolumeMissing, text));
             }
@@ -218,12 +220,12 @@ pub(crate) fn missing(order: &LaunchSpec, name: &str) -> RuntimeError {
 }
 
 fn refusal(order: &LaunchSpec, name: &str, why: &str) -> RuntimeError {
-    let remedies = remedies(name, &order.owner.node, &order.job.project, true);
+    let command = recover_command(&order.job.project);
     RuntimeError::VolumeNotReady(
         ReportKind::VolumeMissing,
         format!(
             "volume {name} {why}; its disk may not be mounted, or an old one is mounted over it: \
-             mount or unmount that, or {remedies}"
+             mount or unmount that, or run: {command}"
         ),
     )
 }

@@ -7,6 +7,7 @@
 //!   reports databases, for which servers make updates stop-first (`state/volumes/writers`).
 
 pub(crate) mod check;
+pub mod data;
 pub(crate) mod database_files;
 pub(crate) mod fence;
 pub(crate) mod handovers;

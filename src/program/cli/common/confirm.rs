@@ -32,6 +32,11 @@ pub(crate) fn confirm(yes: bool, what: &str) -> Result<(), Failure> {
     }
 }
 
+/// Asks on a terminal whether the host of a lost node is off.
+pub(crate) fn confirm_switched_off(node: &str) -> Result<(), Failure> {
+    confirm(false, &format!("Is the host of {node} switched off?"))
+}
+
 /// Sends a request with `accept_empty` as given. If the server refuses it for the data that a job
 /// would lose, a terminal asks in place of the flag. Returns whether that was accepted too.
 pub(crate) async fn with_consent<T>(

@@ -29,7 +29,7 @@ pub(crate) async fn run(
 ) -> Outcome {
     let request = DrainRequest {
         deadline: deadline.map(|deadline| format!("{}ms", deadline.0)),
-        move_volumes,
+        move_volumes: Some(move_volumes),
     };
     let call =
         ApiCall::new(Method::POST, ["nodes", node.as_str(), "drain"]).json(&request)?.hint(HINT);
@@ -67,7 +67,7 @@ fn check_volumes(node: &NodeName, volumes: &[DrainVolume]) -> Result<(), Failure
         "" => Ok(()),
         names => {
             Err(Failure::failed(format!("the drain of {node} is incomplete for volume {names}"))
-                .hint("the command beside the volume, or else: orch volume move NAME --to NODE"))
+                .hint(format!("orch node status {node}")))
         }
     }
 }
@@ -77,24 +77,18 @@ pub(crate) async fn dry_run(
     move_volumes: bool,
     context: &Context,
 ) -> Result<(), Failure> {
-    let call = ApiCall::get(["nodes", node.as_str(), "drain"]).query(&PlanDrain { move_volumes });
+    let call = ApiCall::get(["nodes", node.as_str(), "drain"])
+        .query(&PlanDrain { move_volumes: Some(move_volumes) });
     let volumes: Vec<DrainVolume> = context.client.json(call.hint(HINT).without_timeout()).await?;
     volumes
         .iter()
         .flat_map(|one| &one.plan)
         .flat_map(|plan| &plan.warnings)
         .for_each(|it| warn(it));
-    // A token may be allowed to drain nodes, and not to read them.
-    if !move_volumes
-        && let Some(status) = context.optional(&format!("node {node}"), fetch(node, context).await)
-    {
-        status.drain_warnings.iter().for_each(|text| warn(text));
-    }
     let describe =
         |one: &DrainVolume| one.plan.as_ref().map_or(printable(&one.message), describe_plan);
     context.output.value(&volumes, || match &volumes[..] {
-        [] if move_volumes => format!("{node} has no volume with data to keep"),
-        [] => format!("{node} has no volume with move: auto; for all, add --move-volumes"),
+        [] => format!("{node} has no volume with data to keep"),
         all => Vec::from_iter(all.iter().map(describe)).join("\n"),
     })?;
     check_volumes(node, &volumes)
@@ -151,8 +145,15 @@ async fn wait_until_empty(node: &NodeName, context: &Context) -> Outcome {
         if !new.is_empty() {
             follower.show(format!("{} left on {node}:\n{}", left.len(), new.join("\n")));
         }
-        if drain.volumes.iter().all(|volume| volume.to.is_none()) {
-            check_volumes(node, &drain.volumes)?;
+        // The other replicas leave first, and those with data stop at the deadline.
+        let goes_on =
+            left.iter().any(|left| (left.moves && left.alone) || drain.deadline.is_some());
+        if !goes_on && drain.volumes.iter().all(|volume| volume.to.is_none()) {
+            let checked = check_volumes(node, &drain.volumes);
+            if checked.is_err() && !stopped.is_empty() {
+                warn(&stopped_text(&stopped));
+            }
+            checked?;
         }
         if !drain.overdue {
             let stay = left.iter().filter(|left| !left.moves || left.alone);
@@ -176,9 +177,11 @@ fn report_result(
     if stopped.is_empty() {
         return Ok(Exit::DONE);
     }
-    let names = stopped.join(", ");
-    Err(Failure::failed(format!("drain deadline exceeded; stopped without a replacement: {names}"))
-        .hint("orch status"))
+    Err(Failure::failed(stopped_text(stopped)).hint("orch status"))
+}
+
+fn stopped_text(stopped: &[String]) -> String {
+    format!("drain deadline exceeded; stopped without a replacement: {}", stopped.join(", "))
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use serde_json::json;
 
 use super::drain::{self, format_deadline};
 use crate::common::client::ApiCall;
+use crate::common::confirm::{confirm_switched_off, is_interactive};
 use crate::common::context::Context;
 use crate::common::failure::{Exit, Failure, Outcome};
 use crate::common::output::format::{
@@ -16,7 +17,9 @@ use crate::common::output::{Cell, Output};
 use crate::jobs::ps;
 use crate::model::name::NodeName;
 use crate::model::time::Millis;
-use crate::view::nodes::node::{EligibilityRequest, NodeRow, NodeRowState, NodeStatus};
+use crate::view::nodes::node::{
+    EligibilityRequest, HOST_MAY_RUN, NodeRow, NodeRowState, NodeStatus, RemoveNode,
+};
 use crate::view::query::{List, Read};
 
 /// Verbs of `orch node`.
@@ -58,13 +61,13 @@ enum NodeVerb {
     },
     /// Move replicas away from a node and place no new work on it
     #[command(after_help = "Examples:
-  orch node drain n1                          move what can move; the rest keeps running
+  orch node drain n1 --wait                   move what can move, with its volumes
   orch node drain n1 --deadline 10m --wait    stop the rest after 10 minutes
-  orch node drain n1 --move-volumes --wait    also move jobs that have volumes, with their data
+  orch node drain n1 --no-move-volumes        for a reboot: jobs with data stay
 Replicas of services move as their update settings allow, by default one at a time. Batch jobs may
 finish until the deadline. System jobs stop last. End a drain with orch node eligible n1. With
---wait, the exit code is 1 if the deadline passes before everything has moved, or a volume that
-should move can't.")]
+--wait, the exit code is 1 if the deadline passes before everything has moved, or data stays on the
+node.")]
     Drain {
         /// The node
         #[arg(value_name = "NODE")]
@@ -75,9 +78,12 @@ should move can't.")]
         /// Wait until the node is empty
         #[arg(long)]
         wait: bool,
-        /// Move all volumes that have data with their jobs, not only those with move: auto
-        #[arg(long)]
+        /// Move the volumes that have data with their jobs, except with move: manual [default]
+        #[arg(long, overrides_with = "no_move_volumes")]
         move_volumes: bool,
+        /// Move only the volumes with move: auto
+        #[arg(long)]
+        no_move_volumes: bool,
         /// Only show the volumes that would move, with their sizes and pauses
         #[arg(long, conflicts_with = "wait")]
         dry_run: bool,
@@ -87,6 +93,10 @@ should move can't.")]
         /// The nodes
         #[arg(value_name = "NODE", required = true)]
         nodes: Vec<NodeName>,
+        /// Confirm that the hosts are off, so that no job writes to their data any more; with
+        /// names, only those
+        #[arg(long, value_name = "NODE", num_args = 0..)]
+        switched_off: Option<Vec<NodeName>>,
     },
     /// Refuse a node's certificate at once: its replicas count as lost and are replaced
     #[command(after_help = "Examples:
@@ -129,13 +139,13 @@ pub(crate) async fn run(args: NodeArgs, context: &Context) -> Outcome {
                 }
             })?;
         }
-        NodeVerb::Drain { node, move_volumes, dry_run: true, .. } => {
-            drain::dry_run(&node, move_volumes, context).await?;
+        NodeVerb::Drain { node, no_move_volumes, dry_run: true, .. } => {
+            drain::dry_run(&node, !no_move_volumes, context).await?;
         }
-        NodeVerb::Drain { node, deadline, wait, move_volumes, .. } => {
-            return drain::run(&node, deadline, move_volumes, wait, context).await;
+        NodeVerb::Drain { node, deadline, wait, no_move_volumes, .. } => {
+            return drain::run(&node, deadline, !no_move_volumes, wait, context).await;
         }
-        NodeVerb::Remove { nodes } => remove(nodes, context).await?,
+        NodeVerb::Remove { nodes, switched_off } => remove(nodes, switched_off, context).await?,
         NodeVerb::Revoke { node } => {
             let call = ApiCall::new(Method::POST, ["nodes", node.as_str(), "revoke"])
                 .json(&json!({}))?
@@ -150,7 +160,29 @@ pub(crate) async fn run(args: NodeArgs, context: &Context) -> Outcome {
     Ok(Exit::DONE)
 }
 
-async fn remove(mut nodes: Vec<NodeName>, context: &Context) -> Result<(), Failure> {
+/// A terminal asks in place of `--switched-off`.
+async fn remove_one(node: &NodeName, is_off: bool, context: &Context) -> Result<(), Failure> {
+    let send = async |switched_off| {
+        let call = ApiCall::new(Method::DELETE, ["nodes", node.as_str()]).hint(HINT);
+        context.client.send(call.query(&RemoveNode { switched_off })).await.map(drop)
+    };
+    let refusal = match send(is_off).await {
+        Err(failure) if failure.reason_code.as_deref() == Some(HOST_MAY_RUN) => failure,
+        other => return other,
+    };
+    if !is_interactive(context) {
+        return Err(refusal);
+    }
+    crate::common::output::warn(&refusal.message);
+    confirm_switched_off(node.as_str())?;
+    send(true).await
+}
+
+async fn remove(
+    mut nodes: Vec<NodeName>,
+    switched_off: Option<Vec<NodeName>>,
+    context: &Context,
+) -> Result<(), Failure> {
     nodes.sort();
     nodes.dedup();
     if nodes.len() > 1 {
@@ -160,8 +192,8 @@ async fn remove(mut nodes: Vec<NodeName>, context: &Context) -> Result<(), Failu
         }
     }
     for (done, node) in nodes.iter().enumerate() {
-        let call = ApiCall::new(Method::DELETE, ["nodes", node.as_str()]).hint(HINT);
-        let sent = context.client.send(call).await;
+        let is_off = switched_off.as_ref().is_some_and(|off| off.is_empty() || off.contains(node));
+        let sent = remove_one(node, is_off, context).await;
         sent.map_err(|failure| failure.after(nodes[..done].iter().map(ToString::to_string)))?;
         for volume in crate::volumes::left_on(node, context).await {
             let Some(record) = &volume.record else { continue };

@@ -54,6 +54,9 @@ pub(crate) struct ExecArgs {
     /// Run it in a new container of the job, which is removed afterwards
     #[arg(long)]
     new: bool,
+    /// With --new: let it write to the files of a database that a service runs on
+    #[arg(long, requires = "new")]
+    write: bool,
     /// Set an environment variable; without a value, to the one it has here. Repeat for more
     #[arg(long, short, value_name = "NAME[=VALUE]", value_parser = variable)]
     env: Vec<String>,
@@ -113,8 +116,11 @@ pub(crate) async fn run(args: ExecArgs, context: &Context) -> Outcome {
         workdir: args.workdir,
     };
     let socket = if args.new {
-        let replica =
-            ExecReplica { project: Some(job.project.to_string()), index: args.target.index };
+        let replica = ExecReplica {
+            project: Some(job.project.to_string()),
+            index: args.target.index,
+            write: args.write,
+        };
         let query = NewContainerQuery { query, replica };
         socket::connect(["jobs", job.name.as_str(), "exec"], &query, context).await?
     } else {

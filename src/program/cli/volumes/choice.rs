@@ -6,7 +6,7 @@ use reqwest::Method;
 use super::lookup::{VolumeRuntime, VolumeScope};
 use super::volume_name;
 use crate::common::client::ApiCall;
-use crate::common::confirm::confirm;
+use crate::common::confirm::{confirm, confirm_switched_off, is_interactive};
 use crate::common::context::Context;
 use crate::common::failure::Failure;
 use crate::common::output::format::printable;
@@ -42,10 +42,13 @@ pub(super) struct UseArgs {
     /// If the cluster has lost a move back to the node: delete its data, and use the outdated copy
     #[arg(long)]
     cancel_move: bool,
+    /// Confirm that the host of a lost node is off, so that the jobs no longer run there
+    #[arg(long, value_name = "NODE")]
+    switched_off: Vec<NodeName>,
     /// Only check it, and show what would change
     #[arg(long)]
     dry_run: bool,
-    /// Don't ask on a terminal if newer writes are left behind
+    /// Agree that newer writes are left behind
     #[arg(long, short)]
     yes: bool,
     #[command(flatten)]
@@ -63,22 +66,38 @@ pub(super) async fn run(args: UseArgs, context: &Context) -> Result<(), Failure>
     } else {
         args.cancel_move.then_some(LostMoveEnd::Cancel)
     };
-    let call = |dry_run: bool| {
+    let mut switched_off = Vec::from_iter(args.switched_off.iter().map(NodeName::to_string));
+    let call = |dry_run: bool, switched_off: Vec<String>| {
         let node = volume.node.clone();
-        let request = UseVolume { node, process: volume.process, allow_empty, lost_move, dry_run };
+        let request = UseVolume {
+            node,
+            process: volume.process,
+            allow_empty,
+            lost_move,
+            switched_off,
+            dry_run,
+        };
         ApiCall::new(Method::POST, ["volumes", &volume.name, "use"]).query(&query).json(&request)
     };
     let mut shown = Vec::new();
-    if !args.dry_run && !args.yes {
-        let plan: VolumeChoice = context.client.json(call(true)?.without_timeout()).await?;
-        if plan.leaves_newer_writes {
+    if !args.dry_run && (!args.yes || is_interactive(context)) {
+        let plan: VolumeChoice =
+            context.client.json(call(true, Vec::new())?.without_timeout()).await?;
+        if plan.leaves_newer_writes && !args.yes {
             note(&describe(&plan, true));
             plan.warnings.iter().for_each(|text| warn(text));
             confirm(false, "The jobs continue without those writes.")?;
             shown = plan.warnings;
         }
+        for node in plan.cut_off.into_iter().filter(|_| is_interactive(context)) {
+            if !switched_off.contains(&node) {
+                confirm_switched_off(&node)?;
+                switched_off.push(node);
+            }
+        }
     }
-    let choice: VolumeChoice = context.client.json(call(args.dry_run)?.without_timeout()).await?;
+    let request = call(args.dry_run, switched_off)?.without_timeout();
+    let choice: VolumeChoice = context.client.json(request).await?;
     choice.warnings.iter().filter(|text| !shown.contains(*text)).for_each(|text| warn(text));
     context.output.value(&choice, || describe(&choice, args.dry_run))
 }

@@ -264,8 +264,8 @@ fn may_lack_last(
     is_restored && !plan.is_paused && plan.losses.census.next(all).missing_count() > 0
 }
 
-/// The warning for a restore of the last snapshot, if an earlier one has data that it lacks.
-async fn loss_warning(
+/// Why the last snapshot is only restored by its ID: an earlier one has data that it lacks.
+async fn open_loss(
     context: &Context,
     repository: &BackupRepository<'_>,
     plan: &BackupPlan,
@@ -284,11 +284,17 @@ async fn loss_warning(
         };
         match repository.read(WorkerTask::FindLosses(query)).await {
             Ok(reply) => losses = reply.losses.open,
-            Err(why) => return Some(format!("can't check for a fuller snapshot: {why}")),
+            Err(why) => {
+                let id = choice.snapshot.short_id();
+                return Some(format!(
+                    "can't check for a fuller snapshot: {why}; add --snapshot {id}"
+                ));
+            }
         }
     }
     let loss = losses.iter().find(|loss| loss.series == choice.item.series)?;
-    Some(format!("{loss}; for that, add --snapshot {} --replace", loss.snapshot))
+    (loss.at < choice.snapshot.at)
+        .then(|| format!("{loss}; for that, add --snapshot {}", loss.snapshot))
 }
 
 /// Restores a volume on any node, in place of a lost copy or under another name. It ends when the
@@ -384,10 +390,11 @@ pub(super) async fn restore_backup(
         check_group(&state, &plan, &choice)?;
     }
     drop(state);
-    let loss = match request.snapshot {
-        Some(_) => None,
-        None => loss_warning(&context, &repository, &plan, &choice, lineage).await,
-    };
+    if request.snapshot.is_none()
+        && let Some(loss) = open_loss(&context, &repository, &plan, &choice, lineage).await
+    {
+        return Err(refused(loss).into());
+    }
     let RestoreChoice { snapshot, item, warning, .. } = choice;
     let is_process = item.kind == BackupItemKind::ProcessVolume;
     let named = (name, Some(item.project.to_string()), node, is_process);
@@ -406,7 +413,7 @@ pub(super) async fn restore_backup(
             format!("volume {name} exists on {node}; add --replace to overwrite it, or --as NAME");
         return Err(Problem::conflict(why).into());
     }
-    let warnings = origin.into_iter().chain(loss).chain(restore.reply.warning.take().or(warning));
+    let warnings = origin.into_iter().chain(restore.reply.warning.take().or(warning));
     restore.reply.warning = warnings.reduce(|first, second| format!("{first}; {second}"));
     let source = OperationSnapshot {
         backup: plan.id.clone(),

@@ -6,6 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 
 use axum::Extension;
 use axum::extract::{FromRequestParts, State};
@@ -26,6 +27,7 @@ use crate::model::name::{AllocId, JobId, JobName};
 use crate::model::nodes::node::NodeState;
 use crate::model::projects::project::ProjectState;
 use crate::planner::scheduler::refusal_when_empty;
+use crate::query::volumes::held::read_only_text;
 use crate::rpc;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
@@ -75,6 +77,18 @@ pub(super) async fn exec_new(
     let alloc = replica(&state, &id, job, wanted.index)?;
     let task = task_of(&state, &alloc, query.task.as_deref())?;
     let mut assignment = state.assignment(&alloc).ok_or_else(missing)?;
+    let mut notice = String::new();
+    if !wanted.write {
+        let guarded = state.guarded_for_command(job.spec_of(alloc.version), &alloc);
+        for one in guarded.iter().filter(|one| one.mount.task.name.as_str() == task) {
+            Arc::make_mut(&mut assignment.spec)
+                .make_read_only(&one.mount.task.name, one.mount.target);
+            let text = read_only_text(one, &id.project);
+            // A terminal in raw mode needs both.
+            let end = if query.tty { "\r\n" } else { "\n" };
+            notice += &format!("note: {text}; if writing there is safe, add --write{end}");
+        }
+    }
     let spec = assignment.spec.tasks.iter().find(|spec| spec.name.as_str() == task);
     let spec = spec.ok_or_else(missing)?;
     check_task(&alloc, spec)?;
@@ -105,7 +119,10 @@ pub(super) async fn exec_new(
     let kind = Some(Kind::OneOff(OneOffRequest { command, assignment, id: lease.0 }));
     let request =
         SessionRequest { node: alloc.node.to_string(), alloc: 0, task, kind, fence: None };
-    let session = AgentCall::open(&context, request).await?;
+    let mut session = AgentCall::open(&context, request).await?;
+    if !notice.is_empty() {
+        session.begin_with(Frame::Stderr(notice.into()));
+    }
     for secret in secrets {
         session.input().send(Frame::Secret(secret)).await;
     }

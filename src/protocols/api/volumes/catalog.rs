@@ -7,12 +7,14 @@ use crate::control::{Caller, Context, Problem, blocking};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::jobs::job::{JobKind, JobSpec, MountOptions, VolumeSource};
 use crate::model::name::{JobId, NodeName, ProjectName};
+use crate::model::nodes::node::NodeState;
 use crate::model::projects::ownership::{ClusterName, NameKind};
+use crate::model::volumes::moves::InactiveStatus;
 use crate::model::volumes::volume::{VolumeId, VolumeIdentity};
 use crate::query;
 use crate::rpc::v1::EngineVolume;
 use crate::state::State;
-use crate::state::volumes::{CopyId, CopyStatus, job_in_words};
+use crate::state::volumes::{CopyCondition, CopyId, CopyStatus, job_in_words};
 use crate::view::volumes::volume::{VolumeRow, isolated_parts, matches_name};
 
 /// How jobs declare a named volume.
@@ -257,9 +259,63 @@ impl VolumeCatalog {
         self.state.volumes().get(&id).is_some_and(|volume| volume.copies.contains_key(&copy))
     }
 
-    /// What the removal of a copy does to the next run of a job: a scheduled one that mounts it, or
-    /// any that would then get another copy. `project` is that of the reader.
+    /// What the removal of a copy would lose. `project` is that of the reader.
     pub(super) fn removal_warning(
+        &self,
+        volume: &EngineVolume,
+        node: &NodeName,
+        project: &ProjectName,
+    ) -> Option<String> {
+        let all =
+            [self.last_copy_warning(volume, node), self.next_run_warning(volume, node, project)];
+        all.into_iter().flatten().reduce(|first, second| format!("{first}; {second}"))
+    }
+
+    /// The warning for a copy whose data no other node has. There is none for one in use, whose
+    /// removal is refused.
+    fn last_copy_warning(&self, volume: &EngineVolume, node: &NodeName) -> Option<String> {
+        let state = &self.state;
+        let (id, copy) = copy_of(volume, node);
+        let record = state.volumes().get(&id);
+        let known = record.and_then(|record| record.copies.get(&copy));
+        let inactive = state.volumes().inactive_copy(node, &id.copy(copy.number));
+        let has_no_data = known
+            .is_some_and(|it| it.is_disposable || it.status == CopyStatus::Missing)
+            || inactive.is_some_and(|it| !matches!(it.status, InactiveStatus::Outdated { .. }))
+            || state.node(node).is_none();
+        let is_in_use = volume.mounted || self.users(volume, node).iter().any(|(_, needs)| *needs);
+        // A move of anonymous volumes leaves no record of the new copy.
+        let has_moved =
+            inactive.and_then(|it| it.replica.as_ref()).is_some_and(|((job, index), _)| {
+                let home = state.job(job).and_then(|job| job.volume_nodes.get(index));
+                home.is_some_and(|home| {
+                    state.node(home).is_some_and(|it| it.state == NodeState::Ready)
+                })
+            });
+        let has_other = record.is_some_and(|record| {
+            record.kept_copies().any(|(other, _)| {
+                *other != copy && state.copy_status(record, other) == CopyCondition::Present
+            })
+        });
+        if has_no_data || is_in_use || has_moved || has_other || volume.has_driver {
+            return None;
+        }
+        let has_older = state.volumes().inactive_copies().any(|(at, named, _)| {
+            at != node
+                && CopyId::parse(named, at).0 == id
+                && state.volumes().outdated_copy(at, named).is_some()
+        });
+        let what = if has_older && inactive.is_none() { "its newest data" } else { "its data" };
+        let backup = match known.and_then(|known| known.backup.as_ref()) {
+            Some(last) => format!(", whose last backup is of {}", last.at.to_rfc3339()),
+            None => String::new(),
+        };
+        Some(format!("volume {} on {node} is the last copy of {what}{backup}", volume.name))
+    }
+
+    /// What the removal of a copy does to the next run of a job: a scheduled one that mounts it, or
+    /// any that would then get another copy.
+    fn next_run_warning(
         &self,
         volume: &EngineVolume,
         node: &NodeName,

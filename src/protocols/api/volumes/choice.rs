@@ -17,6 +17,7 @@ use crate::http::routes::{Route, route};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::name::{JobId, NodeName};
 use crate::model::nodes::node::NodeState;
+use crate::model::volumes::data::DataMount;
 use crate::model::volumes::moves::{MoveMembers, MoveOrder};
 use crate::model::volumes::volume::{VolumeId, VolumeIdentity};
 use crate::planner::volume_moves::check_fit;
@@ -25,6 +26,7 @@ use crate::rpc::v1::EngineVolume;
 use crate::server::lost_move_of;
 use crate::state::State as ClusterState;
 use crate::state::volumes::{CopyChoice, VolumeChange, job_in_words};
+use crate::view::nodes::node::HOST_MAY_RUN;
 use crate::view::query::WriteHeaders;
 use crate::view::volumes::choice::{ComparedCopy, UseVolume, VolumeChoice};
 use crate::view::volumes::moves::MoveProject;
@@ -83,6 +85,7 @@ pub(super) async fn use_volume(
             left: Vec::new(),
             jobs: Vec::new(),
             leaves_newer_writes: false,
+            cut_off: Vec::new(),
             warnings: Vec::new(),
         };
         lost_move::end(&context, state, &node.name, &[own], &request, &mut outcome).await?;
@@ -106,6 +109,16 @@ pub(super) async fn use_volume(
     check_listed(&catalog, &choice, &listed)?;
     check_placement(&context, &catalog, &choice, id_of(own)).await?;
     let mut outcome = query::describe(state, &choice);
+    if !request.dry_run
+        && let Some(node) = outcome.cut_off.iter().find(|it| !request.switched_off.contains(it))
+    {
+        let problem = Problem::conflict(format!(
+            "node {node} has the copy that the jobs have used; if its host is only cut off, they \
+             still write there, and would run twice; switch the host off, then add --switched-off \
+             {node} (switched_off in the API)"
+        ));
+        return Err(Problem { reason_code: Some(HOST_MAY_RUN), ..problem }.into());
+    }
     let missing = add_unrecorded(&context, state, &choice, &listed, &mut outcome).await;
     warn_of_skipped(state, &choice, &listed, &mut outcome);
     if !missing.is_empty() {
@@ -252,6 +265,17 @@ async fn add_unrecorded(
         {
             let job = job_in_words(id, &choice.project);
             missing.push(format!("the host directory or driver's volume of {job} on {home}"));
+        }
+        for (index, home) in state.data_homes(id, job) {
+            let is_path = |mount: &&DataMount| matches!(mount, DataMount::HostPath(_));
+            if let Some(mount) = home.mounts(job.spec()).find(is_path)
+                && home.node != choice.node
+                && choice.includes(id, index)
+                && !state.has_home(job.spec())
+            {
+                let job = job_in_words(id, &choice.project);
+                missing.push(format!("{mount} of {job} on {}", home.node));
+            }
         }
         for (index, node) in &job.volume_nodes {
             if *node != choice.node && choice.includes(id, *index) {

@@ -223,7 +223,8 @@ pub(super) async fn cancel_move(
     Ok(Json(query::row(&state, own_move(&state, id, &project)?)))
 }
 
-/// The dry run of a drain: the volumes that would follow it, with their sizes and pauses.
+/// The dry run of a drain: the volumes that would follow it, with their sizes and pauses, and the
+/// data that would stay.
 #[utoipa::path(
     get, path = "/v1/nodes/{name}/drain", tag = "nodes",
     params(("name" = String, Path, description = "The node's name"), PlanDrain),
@@ -238,10 +239,14 @@ pub(super) async fn plan_drain(
     let _slot = context.stream_slot(&caller)?;
     let state = context.newest().await?.state;
     let node = node_named(&state, &name)?;
+    let move_volumes = move_volumes.unwrap_or(true);
     let survey = if move_volumes { Some(survey_now(&context, &state, node).await?) } else { None };
     let surveyed = survey.as_ref().map_or(&[][..], |survey| &survey.volumes);
     let mut rows = Vec::new();
-    for mut one in Vec::from_iter(surveyed_volumes(&state, node, move_volumes, surveyed)) {
+    let moving = Vec::from_iter(surveyed_volumes(&state, node, move_volumes, surveyed));
+    let left =
+        crate::query::volumes::held::left_by_drain(&state, &node.name, &moving, move_volumes);
+    for mut one in moving {
         let mut plan = None;
         if let (None, Ok(order)) = (one.current, &one.order) {
             match inspect_move(&context, &state, (order, &one.members, None), true).await {
@@ -260,6 +265,7 @@ pub(super) async fn plan_drain(
     if let Some(survey) = &survey {
         rows.extend(unmoved_volumes(&state, node, survey));
     }
+    rows.extend(left);
     Ok(Json(rows))
 }
 

@@ -21,7 +21,7 @@ use crate::model::nodes::node::Node;
 use crate::model::projects::ownership::{ClusterName, NameKind};
 use crate::model::projects::project::ProjectState;
 use crate::model::volumes::moves::{InactiveStatus, StagedOutcome};
-use crate::model::volumes::volume::{VolumeId, remedies};
+use crate::model::volumes::volume::{VolumeId, recover_command};
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::{EngineVolume, VolumeAction, VolumeRequest};
 use crate::state::volumes::{
@@ -323,7 +323,8 @@ pub(crate) struct VolumeRestore {
 }
 
 /// Removes a volume that is not in use, and the ended containers that still mount it; or the record
-/// of one that is gone. If a job would miss it in its next run, the header `Orch-Warning` says so.
+/// of one that is gone. If it is the last copy, or a job would miss it in its next run, the
+/// header `Orch-Warning` says so.
 /// The removal is an operation, which continues without its client.
 #[utoipa::path(
     delete, path = "/v1/volumes/{name}", tag = "volumes",
@@ -372,8 +373,8 @@ pub(super) async fn remove_volume(
     let mut headers = HeaderMap::new();
     match &waiting {
         Some((job, _)) if target.is_none() => {
-            let remedies = remedies(&name, &node, &project, catalog.state.node(&node).is_some());
-            let why = format!("{job} waits for the data of volume {name}; {remedies}");
+            let command = recover_command(&project);
+            let why = format!("{job} waits for the data of volume {name}; run: {command}");
             return Err(Problem::conflict(why).into());
         }
         Some(_) => {}

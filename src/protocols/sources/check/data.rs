@@ -64,6 +64,10 @@ impl CommitTrial {
         warnings.append(&mut self.plan.warnings);
         self.plan.warnings = warnings;
 
+        for older in jobs.iter().filter_map(|job| before.older_volume(job)) {
+            let key = ItemKey::Job(older.job.name.clone());
+            self.plan.problems.push(contents.problem(&key, older.refusal()));
+        }
         let commit = contents.commit.id.as_str();
         let is_accepted = source.request.as_ref().is_some_and(|request| request.accept_empty)
             || source.spec.preview_of.is_some()

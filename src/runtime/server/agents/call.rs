@@ -65,6 +65,8 @@ impl AgentCallError {
 pub struct AgentCall {
     node: String,
     session: SessionChannels,
+    /// A frame of the server's own, which precedes the agent's.
+    first: Option<Box<Frame>>,
 }
 
 /// Sends frames to the agent of a call.
@@ -84,7 +86,7 @@ impl AgentCall {
         request: SessionRequest,
     ) -> Result<Self, AgentCallError> {
         let node = request.node.clone();
-        Ok(Self { node, session: agents.open(request).await? })
+        Ok(Self { node, session: agents.open(request).await?, first: None })
     }
 
     /// Opens a call that concerns no allocation.
@@ -97,6 +99,11 @@ impl AgentCall {
         Self::open(agents, SessionRequest { node, kind: Some(kind), ..Default::default() }).await
     }
 
+    /// Makes this the first frame that is read.
+    pub fn begin_with(&mut self, frame: Frame) {
+        self.first = Some(Box::new(frame));
+    }
+
     pub fn input(&self) -> AgentInput {
         AgentInput(self.session.to.clone())
     }
@@ -104,6 +111,9 @@ impl AgentCall {
     /// The next frame, which is never an error. It waits as long as the agent sends heartbeats,
     /// since work may take hours without a frame. Dropping the future loses no frame.
     pub async fn next_frame(&mut self) -> Result<Frame, AgentCallError> {
+        if let Some(first) = self.first.take() {
+            return Ok(*first);
+        }
         match self.session.from.recv().await.and_then(|frame| frame.frame) {
             Some(Frame::Error(error)) => {
                 Err(AgentCallError::Reported { code: error.code(), message: error.message })

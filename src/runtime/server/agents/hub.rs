@@ -21,6 +21,7 @@ use crate::clock::SharedClock;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
 use crate::consensus::{Consensus, Leadership, View};
 use crate::handle::Config;
+use crate::model::jobs::allocation::Allocation;
 use crate::model::name::{AllocId, NodeName};
 use crate::model::nodes::node::NodeState;
 use crate::observe::metrics::Metrics;
@@ -28,7 +29,7 @@ use crate::planner::NodeImages;
 use crate::rpc;
 use crate::rpc::v1;
 use crate::rpc::v1::to_agent::Message;
-use crate::state::Event;
+use crate::state::{Event, State};
 use crate::view::reason::Render;
 
 /// Nodes that get their orders before other work has a turn.
@@ -169,6 +170,8 @@ pub(crate) struct AgentHub {
     term: Option<u64>,
     /// The last event that was processed.
     cursor: u64,
+    /// The state's format at that time; none before the first look at it.
+    format: Option<u32>,
 }
 
 /// Runs the hub on every server, since followers answer its requests too.
@@ -232,6 +235,7 @@ impl AgentHub {
             next_stream_id: 0,
             term: None,
             cursor: 0,
+            format: None,
         }
     }
 
@@ -304,6 +308,9 @@ impl AgentHub {
     /// Queues the nodes with changes since the last call.
     fn read_events(&mut self, view: &View) {
         let state = &view.state;
+        if self.format.replace(state.format()).is_some_and(|before| before < state.format()) {
+            self.repeat_reports(state);
+        }
         if self.cursor == state.last_event() {
             return;
         }
@@ -377,6 +384,21 @@ impl AgentHub {
                 agent_stream.enqueue(&mut self.queue);
                 agent_stream.has_missed_events = true;
             }
+        }
+    }
+
+    /// Has the agents whose replicas may have data connect again after a raise of the format. Their
+    /// digests then show what the earlier format has dropped of their reports.
+    fn repeat_reports(&mut self, state: &State) {
+        let may_have_data = |alloc: &Allocation| {
+            let mut tasks = state.spec_of(alloc).into_iter().flat_map(|spec| &spec.tasks);
+            state.may_have_anonymous(alloc) || tasks.any(|task| task.has_host_data())
+        };
+        let nodes = self.streams.keys().filter(|node| {
+            state.allocs_on(node).any(|alloc| alloc.is_active() && may_have_data(alloc))
+        });
+        for node in Vec::from_iter(nodes.cloned()) {
+            self.end_stream(&node, Status::unavailable("the cluster's format was raised"));
         }
     }
 

@@ -101,7 +101,7 @@ pub(super) async fn check_containers(
     }
     let listed = list_with_contents(agents, from, &allocs).await?;
     let mut refusals = Vec::new();
-    for volume in container_volumes(&allocs, &listed) {
+    for volume in container_volumes(state, &allocs, &listed) {
         let Some(refusal) = volume.refusal(from) else { continue };
         refusals.push(if volume.job.project == *project {
             refusal

@@ -130,7 +130,7 @@ pub async fn survey_node(
     let allocs = state.container_volume_allocs(node, since);
     let listed = list_with_contents(agents, node, &allocs).await?;
     let mut volumes = replica_volumes(state, node, &listed);
-    volumes.extend(container_volumes(&allocs, &listed));
+    volumes.extend(container_volumes(state, &allocs, &listed));
     Ok(bounded(volumes))
 }
 
@@ -166,6 +166,11 @@ pub(super) async fn list_with_contents(
     Ok(listed)
 }
 
+/// Whether what a job writes to an anonymous volume at this path is data.
+fn is_kept(state: &State, job: &JobId, target: &str) -> bool {
+    state.job(job).is_some_and(|job| job.spec().tasks.iter().any(|it| it.keeps_anonymous(target)))
+}
+
 /// Those of Compose services.
 fn replica_volumes(state: &State, node: &NodeName, listed: &EngineVolumes) -> Vec<SurveyedVolume> {
     let mut all = Vec::new();
@@ -183,6 +188,7 @@ fn replica_volumes(state: &State, node: &NodeName, listed: &EngineVolumes) -> Ve
             && is_volume_name(&volume.name)
             && state.volumes().inactive_copy(node, &id).is_none()
             && state.concerns_survey(&job, index, node)
+            && is_kept(state, &job, &volume.target)
             && (runs || contents != VolumeContents::Empty)
         {
             let path = bounded_path(&volume.target);
@@ -195,6 +201,7 @@ fn replica_volumes(state: &State, node: &NodeName, listed: &EngineVolumes) -> Ve
 
 /// Those that end with the containers of these allocations.
 pub(super) fn container_volumes(
+    state: &State,
     allocs: &[&Allocation],
     listed: &EngineVolumes,
 ) -> Vec<SurveyedVolume> {
@@ -202,7 +209,9 @@ pub(super) fn container_volumes(
     for alloc in allocs {
         let checked = listed.anonymous.iter().flat_map(|checked| &checked.volumes);
         for one in checked.filter(|one| one.allocation == alloc.id.0) {
-            if one.has_files != Some(false) || !alloc.ended() {
+            if (one.has_files != Some(false) || !alloc.ended())
+                && is_kept(state, &alloc.job, &one.target)
+            {
                 all.push(SurveyedVolume {
                     job: alloc.job.clone(),
                     index: alloc.index,

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use crate::control::Problem;
-use crate::model::jobs::job::JobSpec;
+use crate::model::jobs::job::{JobSpec, TaskSpec};
 use crate::model::proxies::expose::{AuthTransport, ExposeSpec};
 use crate::model::runs::workflow::StepAction;
 use crate::model::values::validate::may_have_pipe;
@@ -17,6 +17,11 @@ use crate::state::{Command, Stamp, State};
 /// Such a route can't be redirected, and its file does not accept that.
 pub fn add_defaults(state: &State, jobs: &mut [JobSpec]) -> Result<(), Problem> {
     for job in jobs {
+        if !state.has(Rule::ManualMoves) {
+            // Servers of the release before would drop the field.
+            let drop_key = |task: &mut TaskSpec| task.edit_mounts(|how| how.manual_move = false);
+            job.each_part(|part| part.tasks.iter_mut().for_each(drop_key));
+        }
         if !state.has(Rule::FileDefaults) {
             // Servers of the release before would drop the field.
             job.expose.values_mut().for_each(|exposed| exposed.auth_transport = None);

@@ -31,11 +31,12 @@ pub(crate) fn companion_warning(state: &State, id: &JobId, job: &Job) -> Option<
         let nodes: BTreeSet<_> = active(other).map(|alloc| &alloc.node).collect();
         let alloc = active(id).find(|alloc| !nodes.contains(&alloc.node))?;
         let node = &alloc.node;
-        let remedy = if state.stays_with_data(id, spec) || state.stays_with_anonymous(alloc) {
-            format!("it stays with its data; move that, or pin {other} to {node}")
-        } else {
-            format!("it moves when a node of {other} can take it; see: orch status {other}")
-        };
+        let remedy =
+            if state.replica_stays(id, spec, alloc.index) || state.stays_with_anonymous(alloc) {
+                format!("it stays with its data; move that, or pin {other} to {node}")
+            } else {
+                format!("it moves when a node of {other} can take it; see: orch status {other}")
+            };
         let replica = format!("{}.{}", id.name, alloc.index);
         Some(format!("{replica} runs on {node} without {other} (placement.with): {remedy}"))
     })

@@ -380,6 +380,8 @@ pub fn status(
             .into_iter()
             .chain(crate::volumes::unused_data::of_job(state, id, job))
             .chain(volume_warnings)
+            .chain(crate::volumes::held::home_warning(state, id, job))
+            .chain(crate::volumes::held::read_only_warnings(state, job.spec()))
             .chain(standby(state, id, job))
             .chain(crate::deployments::release::warnings(state, id))
             .chain(outdated_nodes(state, job))
@@ -569,11 +571,8 @@ pub fn why_unplaced(state: &State, spec: &JobSpec) -> (Option<u32>, PlacementExp
 
 /// The first replica that can't run on the node with its data.
 fn blocked_by_data(state: &State, spec: &JobSpec) -> Option<(u32, PlacementExplanation)> {
-    if !spec.has_local_data() {
-        return None;
-    }
     let id = spec.id();
-    let job = state.job(&id)?;
+    let job = state.job(&id).filter(|job| spec.has_local_data() || job.may_have_data())?;
     let live: BTreeSet<u32> =
         state.allocs_of(&id).filter(|alloc| !alloc.ended()).map(|alloc| alloc.index).collect();
     let missing =

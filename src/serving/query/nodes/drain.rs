@@ -8,6 +8,7 @@ use crate::planner::scheduler::{NodeRefusal, explain_replica};
 use crate::planner::volume_moves::{DrainedVolume, drained_volumes};
 use crate::query::allocations::unplaced::volumes;
 use crate::query::volumes::anonymous::unmoved_volumes;
+use crate::query::volumes::held::left_by_drain;
 use crate::query::volumes::moves::drain_volume;
 use crate::state::{Job, State};
 use crate::view::nodes::node::{DrainLeft, DrainRow};
@@ -26,6 +27,9 @@ pub(crate) fn row(state: &State, now: Timestamp, node: &Node, drain: &Drain) -> 
     let mut rows: Vec<_> = volumes.iter().map(|one| drain_volume(state, &node.name, one)).collect();
     if let Some(survey) = state.drain_survey(&node.name) {
         rows.extend(unmoved_volumes(state, node, survey));
+    }
+    if volumes.len() < VOLUMES_SHOWN {
+        rows.extend(left_by_drain(state, &node.name, &volumes, drain.moves_volumes));
     }
     rows.truncate(VOLUMES_SHOWN);
     DrainRow {
@@ -82,6 +86,10 @@ fn remaining_row(
 
 fn of_service(state: &State, node: &Node, job: &Job, alloc: &Allocation) -> (bool, String) {
     let spec = job.spec_of(alloc.version);
+    let home = state.data_home(&alloc.job, spec, alloc.index);
+    if let Some(mount) = home.and_then(|home| home.mounts(spec).next()) {
+        return (false, format!("stays: its data ({mount}) is on {}", node.name));
+    }
     if state.stays_with_data(&alloc.job, spec) {
         return (false, format!("stays: its data ({}) is on {}", volumes(spec), node.name));
     }

@@ -1,12 +1,12 @@
 //! What a restore would lose or repeat: the difference between the state and a restored copy of it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
 use crate::model::time::Timestamp;
 use crate::model::topics::topic::StoredMessage;
 use crate::state::topics::Topic;
-use crate::state::{Rejected, RestoreOptions, State};
+use crate::state::{Job, Rejected, RestoreOptions, State};
 use crate::view::servers::snapshot::RestorePlan;
 
 const NAMES_SHOWN: usize = 10;
@@ -54,6 +54,63 @@ fn job_warnings(before: &State, after: &State) -> [Option<String>; 4] {
             stopped.map(|run| &run.id),
         ),
         sentence("repeats steps of runs that have ended", repeated.map(|run| &run.id)),
+    ]
+}
+
+/// The jobs that return to an earlier version, and the volumes that they then lack.
+fn version_warnings(before: &State, after: &State) -> Vec<String> {
+    let mut changed = Vec::new();
+    let mut returned = Vec::new();
+    let mut volumes = Vec::new();
+    for (id, saved) in after.jobs().filter(|(_, job)| !job.purged) {
+        let Some(job) = before.job(id).filter(|job| !job.purged) else {
+            returned.push(id);
+            continue;
+        };
+        let images = |job: &Job| job.pushed_of(job.current().version);
+        if job.spec() != saved.spec()
+            || job.stopped != saved.stopped
+            || images(job) != images(saved)
+        {
+            changed.push(id);
+            let emptied = before.data_left_by(saved.spec()).into_iter();
+            volumes.extend(emptied.map(|data| format!("job {id}: {data}")));
+        }
+        let names = |job: &Job| BTreeSet::from_iter(job.spec().named_volumes().map(str::to_owned));
+        let (now, then) = (names(job), names(saved));
+        if now != then {
+            let list =
+                |all: &BTreeSet<String>| first_names(all.iter()).unwrap_or("none".to_owned());
+            volumes.push(format!(
+                "the restore changes the volumes of job {id} from {} to {}",
+                list(&now),
+                list(&then)
+            ));
+        }
+    }
+    let jobs = [
+        sentence("changes jobs", changed.iter()),
+        sentence("adds jobs", returned.iter().filter(|_| before.jobs().next().is_some())),
+    ];
+    jobs.into_iter().flatten().chain(volumes).collect()
+}
+
+fn image_warnings(before: &State, after: &State) -> [Option<String>; 2] {
+    let mut removed = Vec::new();
+    let mut older = Vec::new();
+    for (project, images) in before.pushed_images().projects() {
+        let saved = after.pushed_images().project(project);
+        for (name, known) in images.names.iter().filter(|(_, known)| !known.image.0.is_empty()) {
+            match saved.and_then(|saved| saved.names.get(name)) {
+                Some(then) if then.image == known.image => {}
+                Some(_) => older.push(format!("{name} of {project}")),
+                None => removed.push(format!("{name} of {project}")),
+            }
+        }
+    }
+    [
+        sentence("removes pushed images", removed.iter()),
+        sentence("returns the names of images to other builds", older.iter()),
     ]
 }
 
@@ -105,7 +162,7 @@ fn topic_warnings(before: &State, after: &State) -> [Option<String>; 7] {
     ]
 }
 
-/// Fails if the restore would be refused, except for missing keys.
+/// Fails if the restore would be refused, except for missing keys and older volumes.
 pub fn plan(
     before: &State,
     saved: &State,
@@ -123,7 +180,10 @@ pub fn plan(
         "leaves out the snapshot's messages where a newer topic has the name or the subjects",
         left_out.filter_map(|topic| missing_messages(topic, &after)),
     );
-    let all = job_warnings(before, &after).into_iter().chain(topic_warnings(before, &after));
+    let older = before.older_volumes_in(saved, options).map(|older| older.refusal());
+    let all = job_warnings(before, &after).into_iter();
+    let all = all.chain(version_warnings(before, &after).into_iter().chain(older).map(Some));
+    let all = all.chain(image_warnings(before, &after)).chain(topic_warnings(before, &after));
     let kept = before.topics().all().filter(|topic| is_covered(topic) && !options.replace_topics);
     Ok(RestorePlan {
         warnings: all.flatten().chain(left_out).collect(),

@@ -15,7 +15,9 @@ const SHOWN: usize = 20;
 
 /// The end of each refusal that is about anonymous volumes.
 pub(super) fn drain_without(node: &NodeName) -> String {
-    format!("; to drain without it: orch node eligible {node}, then: orch node drain {node}")
+    format!(
+        "; to leave it on {node}: orch node eligible {node} && orch node drain {node} --no-move-volumes"
+    )
 }
 
 /// The anonymous volumes that keep a drain which moves volumes from being complete, and that no
@@ -82,11 +84,10 @@ fn unchecked(state: &State, node: &Node, survey: &VolumeSurvey) -> Option<DrainV
     Some(DrainVolume { name: "(anonymous)".to_owned(), project, to, message, plan: None })
 }
 
-/// The anonymous volumes that a plain drain of a node leaves behind, or would. The state does not
-/// know which of them have files.
+/// The anonymous volumes that a drain which moves no volumes leaves behind.
 pub(crate) fn drain_warnings(state: &State, node: &Node) -> Vec<String> {
     let name = &node.name;
-    if state.drain_survey(name).is_some() {
+    if node.drain.is_none() || state.drain_survey(name).is_some() {
         return Vec::new();
     }
     let since = node.drain.as_ref().map(|drain| drain.since);
@@ -100,6 +101,7 @@ pub(crate) fn drain_warnings(state: &State, node: &Node) -> Vec<String> {
         let mut moves = state.volumes().moves();
         let mut group = spec.placement.together.iter().flat_map(|it| state.group(&id.project, it));
         let stays = state.stays_with_data(id, spec)
+            || state.data_homes(id, job).next().is_some()
             || group.any(|(member, job)| state.stays_with_data(member, job.spec()))
             || moves.any(|one| one.phase.is_open() && one.members.jobs().contains(id));
         if job.volumes_left_on.as_ref() == Some(name) {
@@ -110,11 +112,17 @@ pub(crate) fn drain_warnings(state: &State, node: &Node) -> Vec<String> {
         } else if !stays {
             all.push(format!(
                 "{id} starts on another node with empty anonymous volumes; to take them along, drain \
-                 with --move-volumes"
+                 without --no-move-volumes"
             ));
         }
     }
     for alloc in state.container_volume_allocs(name, since) {
+        if state
+            .spec_of(alloc)
+            .is_some_and(|spec| state.replica_stays(&alloc.job, spec, alloc.index))
+        {
+            continue;
+        }
         let tasks = state.spec_of(alloc).into_iter().flat_map(|spec| &spec.tasks);
         for path in tasks.filter_map(|task| state.anonymous_paths(alloc, task)).flatten() {
             let warning = format!(

@@ -67,6 +67,7 @@ pub fn describe(state: &State, choice: &CopyChoice) -> VolumeChoice {
         left,
         jobs: restarted_jobs(state, choice).map(|job| job_in_words(job, reader)).collect(),
         leaves_newer_writes,
+        cut_off: super::held::cut_off_nodes(state, choice),
         warnings: lost_node_warnings(state, choice),
     }
 }

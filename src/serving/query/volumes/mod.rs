@@ -6,6 +6,7 @@
 pub mod anonymous;
 pub mod choice;
 mod constraints;
+pub mod held;
 pub mod history;
 pub mod moves;
 pub mod operations;

@@ -10,9 +10,7 @@ use crate::model::jobs::job::{JobKind, JobSpec};
 use crate::model::name::JobId;
 use crate::model::runs::workflow::StepAction;
 use crate::model::time::Millis;
-use crate::model::volumes::volume::{
-    VolumeId, VolumeUse, remedies, restore_remedies, rolled_back_text,
-};
+use crate::model::volumes::volume::{VolumeId, VolumeUse, recover_command, rolled_back_text};
 use crate::planner::scheduler::refusal_when_empty;
 use crate::state::volumes::{CopyCondition, CopyId, OperationKind, OperationRecord, Volume};
 use crate::state::{Job, State};
@@ -40,14 +38,6 @@ pub fn record(
         let own = user.replicas.iter().filter(|(_, own)| *own == copy);
         own.map(move |(index, _)| format!("{job}.{index}"))
     });
-    let remedies = || {
-        let name = id.copy_name(copy.number);
-        if status == CopyCondition::Replaced {
-            // The advice for its disk has the reset.
-            return restore_remedies(&name, copy.node.as_str(), &volume.project);
-        }
-        remedies(&name, &copy.node, &volume.project, status != CopyCondition::NodeRemoved)
-    };
     Some(CopyRecord {
         status: copy_state(status),
         disposable: known.is_disposable,
@@ -65,8 +55,8 @@ pub fn record(
         } else if status == CopyCondition::Replaced && known.is_rolled_back() {
             lost_copy_advice(state, id, copy)
         } else if status.is_gone() {
-            let advice = lost_copy_advice(state, id, copy);
-            Some(advice.map_or_else(remedies, |text| format!("{text}; or {}", remedies())))
+            let recover = || format!("run: {}", recover_command(&state.volume_project(id)));
+            Some(lost_copy_advice(state, id, copy).unwrap_or_else(recover))
         } else {
             scattered(state, id, volume)
         },
@@ -123,10 +113,8 @@ fn from_backup(state: &State, id: &VolumeId, copy: &CopyId) -> Option<String> {
     let last = known.backup.as_ref()?;
     let name = &id.name;
     let at = last.at.to_rfc3339();
-    let command = last.backup.command("restore");
-    let node = if has_node { "" } else { " --node NODE" };
-    let recover = format!("orch volume recover -p {}", state.volume_project(id));
-    Some(format!("volume {name} has a backup of {at}: {recover}; or alone: {command} {name}{node}"))
+    let recover = recover_command(&state.volume_project(id));
+    Some(format!("volume {name} has a backup of {at}: {recover}"))
 }
 
 /// The first thing to check if a node no longer has a copy.

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::unused_data::{self, TWO_APPLICATIONS, is_respelled};
 use super::writers::overlapping_update;
-use super::{constraints, records};
+use super::{constraints, held, records};
 use crate::model::jobs::job::{JobSpec, VolumeSource};
 use crate::model::runs::workflow::StepAction;
 use crate::model::volumes::directory::SEND_FILES_LABEL;
@@ -19,6 +19,8 @@ pub fn warnings(state: &State, spec: &JobSpec, file: &[JobSpec]) -> Vec<String> 
     let is_refused = !state.data_left_by(spec).is_empty();
     let respelled = if is_refused { None } else { respelled_volume(state, spec) };
     let others = respelled.into_iter().chain(artifacts_in_memory(spec));
+    let others = others.chain(state.older_volume(spec).map(|older| older.refusal()));
+    let others = others.chain(held::read_only_warnings(state, spec));
     let others = others.chain(unused_data::unconfirmed_warning(state, spec));
     let others = others.chain(unused_data::unlisted_nodes(state, spec));
     let others = others.chain(constraints::warnings(state, spec, file));

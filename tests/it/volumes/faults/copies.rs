@@ -55,7 +55,7 @@ fn a_mounted_disk_survives_a_removal_a_restore_and_a_purge() {
     shell.run(&format!("orch stop shop/db --wait; touch {uploads}/photo")).ok();
     let _disks = [&data, &uploads].map(|path| BindMount::new(shell, path, path));
 
-    shell.run("! orch volume rm shop_data").ok().says(&["unmount it first"]);
+    shell.run("! orch volume rm shop_data --yes").ok().says(&["unmount it first"]);
     shell.run("! orch volume restore shop_data file").ok();
     shell.run("orch stop shop/db --purge --wait").ok();
     // Only its log shows that the agent has come to the anonymous volume.
@@ -77,7 +77,7 @@ fn the_outdated_copies_can_be_chosen_after_the_source_of_a_move_back_has_died() 
 
     let choose = "orch volume use shop_data --node n1";
     site.shows("orch status shop/db", choose);
-    site.shell.run(&format!("{choose} --yes")).ok().says(&["newer writes"]);
+    site.shell.run(&format!("{choose} --yes --switched-off n2")).ok().says(&["newer writes"]);
     site.wait_for_move("cancelled");
     for job in jobs {
         site.has_rows(job, "n1", 1000);
@@ -93,7 +93,7 @@ fn a_choice_names_the_files_of_a_service_that_has_returned_without_them() {
     site.move_and_insert("shop_data", &["shop/app", "shop/db"]);
     site.kill_host("n2");
     site.cluster.wait_for_node("n2", "lost");
-    site.shell.run("orch node remove n2").ok();
+    site.shell.run("orch node remove n2 --switched-off").ok();
     site.has_no_table("shop/app");
 
     site.shell.run("orch volume use shop_data --node n1 --yes 2> warnings").ok();
@@ -138,7 +138,9 @@ fn a_host_that_returns_after_a_restore_raises_an_alert_and_can_be_chosen() {
     site.start_node("n2");
     site.cluster.process("n1").signal(Signal::STOP);
     site.cluster.wait_for_node("n1", "lost");
-    site.shell.run("orch node remove n1; orch volume restore data file --node n2").ok();
+    site.shell
+        .run("orch node remove n1 --switched-off; orch volume restore data file --node n2")
+        .ok();
     site.has_rows("db", "n2", 1000);
 
     site.cluster.process("n1").signal(Signal::CONT);

@@ -23,7 +23,7 @@ fn a_version_with_another_volume_or_runtime_names_the_data_that_it_leaves() {
     site.has_no_table("db");
     shell.run("orch status db").ok().says(&warning);
     site.shows("orch alert ls", "VolumeDropped");
-    shell.run("orch rollback db").ok();
+    shell.run("orch volume use db-data --node n1; orch rollback db").ok();
     site.has_rows("db", "n1", 1000);
     site.lacks("orch status db", REPLACED);
 
@@ -119,9 +119,8 @@ fn a_move_or_drain_takes_the_volume_of_an_image_along_or_names_it() {
     site.start_node("n2");
     let shell = &site.shell;
 
-    shell.run("orch node drain n1 --dry-run").ok().says(&["shop/db", "anonymous volumes"]);
-    shell.run("orch node drain n1 --move-volumes --dry-run").ok().says(&["from n1 to n2"]);
-    shell.run("orch node drain n1 --move-volumes --wait").ok();
+    shell.run("orch node drain n1 --dry-run").ok().says(&["from n1 to n2"]);
+    shell.run("orch node drain n1 --wait").ok();
     site.has_rows("shop/db", "n2", 1000);
     site.insert("shop/db");
 
@@ -133,8 +132,8 @@ fn a_move_or_drain_takes_the_volume_of_an_image_along_or_names_it() {
     for (command, code) in [
         ("volume move data --to n1 --dry-run", 4),
         ("volume move data --to n1", 4),
-        ("node drain n2 --move-volumes --dry-run", 1),
-        ("node drain n2 --move-volumes --wait", 1),
+        ("node drain n2 --dry-run", 1),
+        ("node drain n2 --wait", 1),
     ] {
         shell.run(&format!("orch {command}")).code(code).says(&["anonymous volume at /www"]);
     }

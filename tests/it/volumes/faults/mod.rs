@@ -2,6 +2,7 @@
 
 mod copies;
 mod empty;
+mod held;
 mod writers;
 
 use std::collections::BTreeMap;

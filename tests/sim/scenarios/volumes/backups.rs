@@ -222,7 +222,7 @@ impl VolumeScenario {
         let early = self.begin_recovery();
         assert_eq!(early, None, "a recovery begins while {name} is only lost");
         self.repeat("the removal of the node", |this, _| {
-            this.send("DELETE", format!("/v1/nodes/{name}"), Value::Null);
+            this.send("DELETE", format!("/v1/nodes/{name}?switched_off=true"), Value::Null);
             this.read(|state| state.node(&name).is_none())
         });
         node

@@ -132,6 +132,7 @@ impl ApplyContext<'_> {
             self.reactivate_copy(node, named, &choice.project);
             let (id, copy) = CopyId::parse(named, node);
             self.assign_chosen(choice, &id, &copy);
+            self.record_consent(&id, &copy);
         }
         for job in &choice.jobs {
             self.redirect_replicas(job, node, &|index| choice.includes(job, index));

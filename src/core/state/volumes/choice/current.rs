@@ -77,6 +77,9 @@ impl ApplyContext<'_> {
             let homes = job.homes.get_mut(&index).into_iter();
             homes.chain(job.volume_nodes.get_mut(&index)).for_each(|home| *home = node.clone());
         }
+        for index in Vec::from_iter(job.data_homes.keys().copied().filter(|index| which(*index))) {
+            job.move_data_home(index, node);
+        }
         if matches!(job.spec().kind, JobKind::Service { .. }) {
             // Its failures on the other copy must neither delay nor prevent its start on this one.
             job.delay_reset_at = Some(self.stamp.at);

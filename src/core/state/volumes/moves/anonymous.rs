@@ -1,7 +1,7 @@
 //! Anonymous volumes in moves, and in drains that move volumes.
 //!
 //! Such a drain keeps a replica on its node until the survey shows that its anonymous volumes are
-//! empty, or a move has taken them along. A plain drain and the loss of a node keep none.
+//! empty, or a move has taken them along.
 
 use crate::model::jobs::allocation::{AllocStatus, Allocation, Desired, StopReason};
 use crate::model::jobs::job::{JobKind, TaskSpec};

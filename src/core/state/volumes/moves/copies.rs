@@ -350,6 +350,7 @@ impl ApplyContext<'_> {
             self.work.add(cost::JOB);
             let nodes = job.homes.get_mut(index).into_iter().chain(job.volume_nodes.get_mut(index));
             nodes.filter(|node| *node == from).for_each(|node| *node = to.clone());
+            job.move_data_home(*index, to);
             self.state.put_job(id.clone(), Arc::new(job));
         }
         Ok(())

@@ -9,6 +9,7 @@ use crate::model::jobs::job::{JobKind, JobSpec, MountOptions};
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::nodes::node::NodeState;
 use crate::model::time::{Millis, Timestamp};
+use crate::model::volumes::data::DataMount;
 use crate::model::volumes::moves::{MoveMembers, MoveOrder, VolumeMove};
 use crate::model::volumes::volume::VolumeId;
 use crate::replay::AgentFeature;
@@ -267,11 +268,15 @@ impl State {
         node: &NodeName,
         reader: &ProjectName,
     ) -> Result<(), String> {
-        let Some(spec) = self.job(id).map(|job| job.spec()) else { return Ok(()) };
+        let Some(job) = self.job(id) else { return Ok(()) };
+        let spec = job.spec();
+        let here = self.data_homes(id, job).filter(|(_, home)| home.node == *node);
+        let mut mounts = here.flat_map(|(_, home)| home.mounts(spec));
+        let has_host_data = mounts.any(|mount| matches!(mount, DataMount::HostPath(_)));
         let why = match spec.kind {
             JobKind::System => "is a system job; stop it first",
             JobKind::Framework => "runs where its framework chooses; end its task first",
-            _ if self.has_home(spec) => {
+            _ if self.has_home(spec) || has_host_data => {
                 "also writes to a directory of the host or a volume with a driver, which can't be \
                  moved; make that a plain named volume, or mount the directory with ro"
             }

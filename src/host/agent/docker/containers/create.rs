@@ -71,7 +71,7 @@ pub(crate) async fn start(
     let (reference, image) = images::for_container(engine, order).await?;
     body.working_dir = images::working_dir(engine, order, &reference).await?;
     body.image = Some(reference);
-    anonymous.attach(engine, order, &image.config.volumes, &mut body).await?;
+    let new_volumes = anonymous.attach(engine, order, &image.config.volumes, &mut body).await?;
     wait_for_exchanges(engine, &body).await?;
     directories::prepare(engine, order, &image.reference.id, data_dir).await?;
     subpaths::apply(engine, order, allowed, &mut body.host_config).await?;
@@ -125,6 +125,10 @@ pub(crate) async fn start(
     {
         let _ = remove(engine, &id, with_volumes).await;
         return Err(failed);
+    }
+    if order.spec.anonymous_volumes(&image.config.volumes).any(|it| order.spec.keeps_anonymous(it))
+    {
+        crate::docker::volumes::anonymous::mark_new_volumes(engine, &id, &new_volumes).await;
     }
     match start_existing(engine, &id, member).await {
         Ok(()) => {

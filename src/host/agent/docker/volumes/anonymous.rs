@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::OnceCell;
 
+pub(in crate::docker) use self::contents::mark_new_volumes;
 use crate::agent::tasks::launch_spec::{LaunchSpec, TaskOwner, VolumeScope};
 use crate::agent::tasks::runtime::RuntimeError;
 use crate::docker::client::Client as Engine;
@@ -78,17 +79,18 @@ impl AnonymousVolumes {
     }
 
     /// Mounts the replica's volumes in a new container, and makes those that it lacks. `declared` are
-    /// those of the image.
+    /// those of the image. Returns the names of those that it has made.
     pub(crate) async fn attach(
         &self,
         engine: &Engine,
         order: &LaunchSpec,
         declared: &[String],
         body: &mut ContainerCreateBody,
-    ) -> Result<(), RuntimeError> {
+    ) -> Result<Vec<String>, RuntimeError> {
+        let mut made = Vec::new();
         let targets: Vec<&str> = order.spec.anonymous_volumes(declared).collect();
         if order.volumes_of == VolumeScope::Container || targets.is_empty() {
-            return Ok(());
+            return Ok(made);
         }
         let existing = self.all(engine, &order.owner).await?;
         let seen = self.seen_by(&order.owner).await;
@@ -124,11 +126,12 @@ impl AnonymousVolumes {
                 None => {
                     let created = create(engine, order, number, identity).await?;
                     self.remember(std::slice::from_ref(&created)).await;
+                    made.push(created.name.clone());
                     created.name
                 }
             });
         }
-        Ok(())
+        Ok(made)
     }
 
     /// The warning for a task that has started without volumes which it had on this node.

@@ -83,6 +83,16 @@ pub(crate) fn is_share(source: &str) -> bool {
     source.starts_with("//") || (source.contains(':') && !source.starts_with('/'))
 }
 
+/// Whether a path is on a network file system. False if that can't be found out.
+pub(crate) fn is_on_share(path: &Path) -> bool {
+    let (Ok(path), Ok(mounts)) = (path.canonicalize(), super::mounts_in(Path::new("/"))) else {
+        return false;
+    };
+    let above = mounts.iter().filter(|mount| path.starts_with(&mount.point));
+    // Of those at one point, the last hides the others.
+    above.max_by_key(|mount| mount.point.as_os_str().len()).is_some_and(|it| is_share(&it.source))
+}
+
 /// The share or the UUID of a mounted file system.
 pub(super) fn disk_name(mount: &MountEntry) -> Option<String> {
     if is_share(&mount.source) {

@@ -75,6 +75,22 @@ pub(crate) fn directory_key(path: &Path) -> io::Result<String> {
 /// # Errors
 /// It can't be read.
 pub(crate) fn has_files(top: &Path, ignored: &[PathBuf]) -> io::Result<bool> {
+    has_files_since(top, ignored, None)
+}
+
+/// The same for files whose inodes have changed after a time, in seconds and nanoseconds.
+///
+/// # Errors
+/// It can't be read.
+pub(crate) fn has_files_since(
+    top: &Path,
+    ignored: &[PathBuf],
+    since: Option<(i64, i64)>,
+) -> io::Result<bool> {
+    let is_new = |entry: &fs::DirEntry| {
+        // A task has removed one that can't be read.
+        since.is_none_or(|at| entry.metadata().is_ok_and(|it| (it.ctime(), it.ctime_nsec()) > at))
+    };
     let mut waiting = vec![PathBuf::new()];
     let mut count = 0;
     while let Some(directory) = waiting.pop() {
@@ -91,7 +107,8 @@ pub(crate) fn has_files(top: &Path, ignored: &[PathBuf]) -> io::Result<bool> {
                 continue;
             }
             count += 1;
-            if kind.is_file() || kind.is_symlink() || count > ENTRIES_SEARCHED {
+            if ((kind.is_file() || kind.is_symlink()) && is_new(&entry)) || count > ENTRIES_SEARCHED
+            {
                 return Ok(true);
             }
             if kind.is_dir() {

@@ -263,6 +263,24 @@ fn an_unread_backup_is_skipped_if_another_has_the_last_snapshot() {
 }
 
 #[test]
+fn a_recovery_skips_the_snapshots_whose_writes_a_restore_has_undone() {
+    let mut site = Site::with_backup();
+    site.run(db("n0"));
+    let backup =
+        CopyBackup { backup: nightly(), series: "1".into(), at: Timestamp(1), is_restored: true };
+    let volume = site.found(&on("n0"));
+    site.cluster.apply(VolumeChange::RestoredFrom { node: on("n0").node, volume, backup }.into());
+    site.discard_host("n0");
+    let snapshot = |id, at| saved(id, at, &[("data", "1")]);
+    let mut all = vec![snapshot("damaged", Timestamp(2)), snapshot("good", Timestamp(1))];
+    let lines = site.recovery_lines(&site.recovery_inputs(all.clone()));
+    assert!(lines[0].contains("good to n"), "{lines:?}");
+    all.insert(0, snapshot("later", site.cluster.now));
+    let lines = site.recovery_lines(&site.recovery_inputs(all));
+    assert!(lines[0].contains("later to n"), "{lines:?}");
+}
+
+#[test]
 fn older_data_does_not_silently_replace_an_unlisted_last_snapshot() {
     for (is_restored, words) in [(false, "--snapshot old"), (true, "old to n")] {
         let mut site = Site::with_backup();

@@ -5,9 +5,10 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 
 use super::{inspect, is_unnamed, mounts};
+use crate::agent::docker::client::Client as Engine;
 use crate::agent::docker::engine::Docker;
 use crate::agent::tasks::runtime::RuntimeError;
-use crate::agent::volumes::check::has_files;
+use crate::agent::volumes::data::{AnonymousDirectory, is_written, mark_filled};
 use crate::agent::volumes::store::{VolumeStore as _, blocking};
 use crate::rpc::v1::{AnonymousContents, CheckedVolume, EngineVolume};
 
@@ -38,11 +39,39 @@ impl Docker {
         Ok(AnonymousContents { volumes })
     }
 
+    /// The directories of a container's volumes.
+    pub(in crate::docker) async fn volume_directories(
+        &self,
+        container: &str,
+    ) -> Result<Vec<AnonymousDirectory>, RuntimeError> {
+        let found = inspect(&self.engine, container).await?;
+        let each = mounts(&found).filter(|mount| mount["Type"] == "volume").filter_map(|mount| {
+            let target = mount["Destination"].as_str()?.to_owned();
+            let path = mount["Source"].as_str()?.into();
+            Some(AnonymousDirectory { mount_points: mount_points(&found, &target), target, path })
+        });
+        Ok(each.collect())
+    }
+
     /// None if the agent can't read the volume's directory.
     async fn has_files(&self, name: &str, ignored: Vec<PathBuf>) -> Option<bool> {
         let root = self.directory(Some(name)).await.ok()?.path;
-        blocking(move || has_files(&root, &ignored)).await.ok()
+        blocking(move || is_written(&root, &ignored)).await.ok()
     }
+}
+
+/// Marks the volumes of a container that were made with it, just before its first start. `created`
+/// are those that the agent has made. If that fails, the files of the image count as data.
+pub(in crate::docker) async fn mark_new_volumes(
+    engine: &Engine,
+    container: &str,
+    created: &[String],
+) {
+    let Ok(found) = inspect(engine, container).await else { return };
+    let is_new = |name: &str| is_unnamed(&found, name) || created.iter().any(|own| own == name);
+    let new = mounts(&found).filter(|mount| mount["Name"].as_str().is_some_and(is_new));
+    let paths = Vec::from_iter(new.filter_map(|mount| mount["Source"].as_str()).map(PathBuf::from));
+    let _ = blocking(move || paths.iter().try_for_each(|path| mark_filled(path))).await;
 }
 
 /// The name and path of each volume that the engine has made for a container.
@@ -81,9 +110,9 @@ mod tests {
         let root = volume.path();
         std::fs::create_dir_all(root.join("18/docker")).unwrap();
         std::fs::write(root.join("app.conf"), "").unwrap();
-        assert!(!has_files(root, &ignored).unwrap());
+        assert!(!is_written(root, &ignored).unwrap());
         std::fs::write(root.join("18/docker/PG_VERSION"), "").unwrap();
-        assert!(has_files(root, &ignored).unwrap());
-        assert!(has_files(&root.join("unreachable"), &[]).is_err());
+        assert!(is_written(root, &ignored).unwrap());
+        assert!(is_written(&root.join("unreachable"), &[]).is_err());
     }
 }

@@ -3,9 +3,8 @@
 //! Agents remove one only if a purge is recorded here. That a job is missing is no reason: it may
 //! have expired, or an older snapshot may have been restored.
 //!
-//! A replica prefers the node that has its anonymous volumes, but is not bound to it: many images
-//! declare one for a cache, and their services have to survive the loss of a node. Only a drain that
-//! moves volumes binds it (`volumes/moves/anonymous`).
+//! A replica prefers the node that has its anonymous volumes. It is bound to it only once it has
+//! written to one (`volumes/homes`), or during a drain (`volumes/moves/anonymous`).
 
 use std::sync::Arc;
 
@@ -97,7 +96,7 @@ impl ApplyContext<'_> {
         }
         self.work.add(cost::JOB);
         self.discard_anonymous(id);
-        (job.volume_nodes, job.volumes_left_on) = Default::default();
+        (job.volume_nodes, job.volumes_left_on, job.data_homes) = Default::default();
         self.state.put_job(id.clone(), Arc::new(job));
         let purges = &mut self.state.purges;
         purges.insert(id.clone(), AllocId(self.state.next_alloc));

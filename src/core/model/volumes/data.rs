@@ -1,0 +1,92 @@
+//! Which mounts other than named volumes have a job's data.
+//!
+//! Each writable one may, unless it is exempt here. Only the agent knows whether it does: whether an
+//! anonymous volume was written to, and whether a host path is on the node's own disks.
+
+use std::fmt;
+use std::path::{Component, Path};
+
+use serde::{Deserialize, Serialize};
+
+use crate::jobs::job::{TaskSpec, VolumeMount, VolumeSource};
+
+/// The paths at and below which nothing is an application's data.
+const SYSTEM_PATHS: [&str; 12] = [
+    "/dev",
+    "/etc/localtime",
+    "/etc/timezone",
+    "/lib/modules",
+    "/proc",
+    "/run",
+    "/sys",
+    "/tmp",
+    "/var/cache",
+    "/var/log",
+    "/var/run",
+    "/var/tmp",
+];
+
+fn is_system_path(path: &str) -> bool {
+    let path = Path::new(path);
+    let is_below = |system: &&str| path.starts_with(system);
+    !path.components().any(|part| part == Component::ParentDir)
+        && (path.parent().is_none() || SYSTEM_PATHS.iter().any(is_below))
+}
+
+/// A mount of a task that has data on its node.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum DataMount {
+    /// By its path on the host.
+    HostPath(String),
+    /// By its path in the container.
+    Anonymous(String),
+}
+
+impl fmt::Display for DataMount {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::HostPath(path) => write!(f, "the host path {path}"),
+            Self::Anonymous(target) => write!(f, "the anonymous volume at {target}"),
+        }
+    }
+}
+
+impl TaskSpec {
+    fn is_kept(&self, mount: &VolumeMount) -> bool {
+        let how = self.options.mounts.get(&mount.target);
+        !mount.read_only && !how.is_some_and(|how| how.disposable)
+    }
+
+    /// The paths of the host that it can write to, and that are neither the system's nor disposable.
+    pub fn host_data_paths(&self) -> impl Iterator<Item = &str> {
+        self.volumes.iter().filter_map(|mount| match &mount.source {
+            VolumeSource::Path(path) if self.is_kept(mount) && !is_system_path(path) => {
+                Some(path.as_str())
+            }
+            _ => None,
+        })
+    }
+
+    /// Whether it has such a path.
+    pub fn has_host_data(&self) -> bool {
+        self.host_data_paths().next().is_some()
+    }
+
+    /// Whether an anonymous volume at this path has data once it is written to. A job file's mount
+    /// without a source is scratch space.
+    pub fn keeps_anonymous(&self, target: &str) -> bool {
+        let mount = self.volumes.iter().find(|mount| mount.target.trim_end_matches('/') == target);
+        !is_system_path(target)
+            && mount.is_none_or(|mount| {
+                mount.source == VolumeSource::Own && self.is_compose() && self.is_kept(mount)
+            })
+    }
+
+    /// Whether it needs the data that an agent has found in a mount, maybe of an earlier version.
+    pub fn keeps_data(&self, mount: &DataMount) -> bool {
+        match mount {
+            DataMount::HostPath(path) => self.host_data_paths().any(|own| own == path),
+            DataMount::Anonymous(target) => self.keeps_anonymous(target),
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! What the data on a node keeps from happening: an empty drain, a second writer beside a host that
+//! is only cut off, and writes to a running database.
+
+use std::collections::BTreeSet;
+
+use crate::model::jobs::job::JobSpec;
+use crate::model::name::{JobId, NodeName, ProjectName};
+use crate::model::nodes::node::NodeState;
+use crate::model::volumes::data::DataMount;
+use crate::planner::volume_moves::DrainedVolume;
+use crate::state::volumes::{CopyChoice, CopyId, GuardedMount, Volume, job_in_words};
+use crate::state::{Job, State};
+use crate::view::volumes::moves::DrainVolume;
+
+fn is_lost(state: &State, node: &NodeName) -> bool {
+    state.node(node).is_some_and(|node| node.state == NodeState::Lost)
+}
+
+/// Whether a job that writes to a volume has this copy as its own.
+fn is_written(volume: &Volume, copy: &CopyId) -> bool {
+    volume.copies.get(copy).is_some_and(|known| !known.is_disposable && !known.is_gone())
+        && volume.users.values().any(|user| user.writes && user.has(copy))
+}
+
+/// The replicas with a host directory or a driver's volume on a node.
+fn homes_on<'s>(state: &'s State, node: &'s NodeName) -> impl Iterator<Item = (&'s JobId, u32)> {
+    let jobs = state
+        .jobs()
+        .filter(|(_, job)| !job.purged && !job.homes.is_empty() && state.has_home(job.spec()));
+    jobs.flat_map(move |(id, job)| {
+        job.homes.iter().filter(move |(_, home)| *home == node).map(move |(index, _)| (id, *index))
+    })
+}
+
+/// Why a node is only removed once its host is known to be off.
+pub fn removal_risk(state: &State, node: &NodeName) -> Option<String> {
+    if !is_lost(state, node) {
+        return None;
+    }
+    let unrecorded = state.data_homes_on(node).map(|(id, index, _)| (id, index));
+    let what = if let Some((id, index)) = unrecorded.chain(homes_on(state, node)).next() {
+        format!("the data of {id}.{index}, which then starts elsewhere without it")
+    } else {
+        let mut volumes = state.volumes().on(node);
+        let (id, _) =
+            volumes.find(|(_, one)| one.on(node).any(|(copy, _)| is_written(one, copy)))?;
+        format!("volume {}", id.name)
+    };
+    Some(format!(
+        "node {node} has {what}; if its host is only cut off, its jobs still write there, and \
+         could run twice"
+    ))
+}
+
+/// The lost nodes on which the jobs of a choice may still write.
+pub(super) fn cut_off_nodes(state: &State, choice: &CopyChoice) -> Vec<String> {
+    let mut nodes = BTreeSet::new();
+    for named in &choice.copies {
+        let Some(volume) = state.volumes().get(&CopyId::parse(named, &choice.node).0) else {
+            continue;
+        };
+        let left = volume.copies.keys().filter(|copy| !choice.spares(volume, copy));
+        nodes.extend(left.filter(|copy| is_written(volume, copy)).map(|copy| &copy.node));
+    }
+    nodes.into_iter().filter(|node| is_lost(state, node)).map(ToString::to_string).collect()
+}
+
+/// The data of a node that its drain leaves there. `moving` is what it tries to move, and
+/// `is_surveyed` whether that covers anonymous volumes.
+pub fn left_by_drain(
+    state: &State,
+    node: &NodeName,
+    moving: &[DrainedVolume<'_>],
+    is_surveyed: bool,
+) -> Vec<DrainVolume> {
+    let row = |name: String, project: &ProjectName, message: String| DrainVolume {
+        name,
+        project: project.to_string(),
+        to: None,
+        message,
+        plan: None,
+    };
+    let mut rows = Vec::new();
+    for (id, volume) in state.volumes().on(node) {
+        let here = volume.kept_copies().filter(|(at, copy)| at.node == *node && !copy.is_gone());
+        for named in here.map(|(copy, _)| id.copy(copy.number)) {
+            if moving.iter().all(|one| one.volume != named && !one.members.volumes.contains(&named))
+            {
+                let project = state.volume_project(&named);
+                let name = named.name;
+                let message = format!(
+                    "volume {name} stays on {node}; to move it: orch volume move {name} --node \
+                     {node} --to NODE -p {project}"
+                );
+                rows.push(row(name, &project, message));
+            }
+        }
+    }
+    let mut named = BTreeSet::new();
+    for (id, index, mount) in state.data_homes_on(node) {
+        let (path, remedy) = match mount {
+            DataMount::HostPath(path) => {
+                (path, "host paths don't move, so copy it yourself".into())
+            }
+            DataMount::Anonymous(_) if is_surveyed => continue,
+            DataMount::Anonymous(path) => (path, format!("to move it: orch node drain {node}")),
+        };
+        named.insert((id, index));
+        let message = format!("{mount} of {id}.{index} stays on {node}; {remedy}");
+        rows.push(row(format!("{id}.{index}:{path}"), &id.project, message));
+    }
+    for (id, index) in homes_on(state, node).filter(|replica| !named.contains(replica)) {
+        // No agent has looked at its paths, as for a batch job. A driver's data may be elsewhere.
+        let tasks = state.job(id).into_iter().flat_map(|job| &job.spec().tasks);
+        let mut reports = state.allocs_of(id).flat_map(|alloc| alloc.tasks.values());
+        if let Some(path) = tasks.flat_map(|task| task.host_data_paths()).next()
+            && reports.all(|task| task.data.is_none())
+        {
+            let message = format!(
+                "the host path {path} of {id}.{index} stays on {node}; host paths don't move, so \
+                 copy it yourself"
+            );
+            rows.push(row(format!("{id}.{index}:{path}"), &id.project, message));
+        }
+    }
+    rows
+}
+
+/// The way to release a replica whose host path or anonymous volume keeps it on a node that is out of
+/// service.
+pub(crate) fn home_warning(state: &State, id: &JobId, job: &Job) -> Option<String> {
+    let is_out = |node| state.node(node).is_some_and(|node| !node.is_in_service());
+    let (index, home) = state.data_homes(id, job).find(|(_, home)| is_out(&home.node))?;
+    let mount = home.mounts(job.spec()).next()?;
+    let key =
+        if job.spec().is_compose() { "x-orch: { disposable: true }" } else { "disposable: true" };
+    let remedy = match mount {
+        DataMount::HostPath(_) => format!("add {key} to its mount"),
+        DataMount::Anonymous(path) => {
+            format!("add this to its volumes: {{ type: volume, target: {path}, {key} }}")
+        }
+    };
+    Some(format!(
+        "{id}.{index} runs only on {}, since {mount} has its data; if that is a cache, {remedy}",
+        home.node
+    ))
+}
+
+/// The sentence for a mount that is read-only, for a reader in a project.
+pub fn read_only_text(guarded: &GuardedMount<'_>, reader: &ProjectName) -> String {
+    let GuardedMount { mount, database, service } = guarded;
+    format!(
+        "{} is read-only, since {} runs on {} in volume {}",
+        mount.target,
+        job_in_words(service, reader),
+        database.in_words(),
+        mount.directory.volume.name
+    )
+}
+
+/// The warnings for the mounts that the runs of a job get read-only now.
+pub(crate) fn read_only_warnings(state: &State, spec: &JobSpec) -> BTreeSet<String> {
+    let guarded = spec.parts().flat_map(|part| state.guarded_for_run(part, None));
+    let texts = guarded.map(|one| read_only_text(&one, &spec.project));
+    texts.map(|text| format!("{text}; if writing there is safe, set writers: many")).collect()
+}
