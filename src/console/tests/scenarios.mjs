@@ -335,7 +335,7 @@ async function drain(page) {
   await page.goto('/ui/nodes');
   await page.getByRole('link', { name: 'n1' }).click();
   await page.getByRole('cell', { name: 'web.0' }).or(page.getByText('web.1')).first().waitFor();
-  await agree(page, 'Drain', 'orch node drain n1', 'with a named volume stays');
+  await agree(page, 'Drain', 'orch node drain n1', 'with their volumes');
   await page.getByText('Everything has moved').waitFor();
   await accessible(page);
   await button(page, 'Use again').waitFor();

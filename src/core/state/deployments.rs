@@ -374,7 +374,7 @@ impl ApplyContext<'_> {
             if revert { deployment.from.filter(|from| !job.runs_current(*from)) } else { None };
         let mut why = reason.clone().truncated(MESSAGE_BYTES_MAX);
         let older = back.and_then(|from| self.state.older_volume(job.spec_of(from)));
-        let back = back.filter(|_| older.is_none());
+        let back = if older.is_some() { None } else { back };
         if let Some(older) = older {
             why = Reason::DataNotReverted { volume: older.left.into(), cause: why.into() };
         }

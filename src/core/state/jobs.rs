@@ -79,7 +79,7 @@ pub struct Job {
     pub volume_nodes: OrdMap<u32, NodeName>,
     /// The host paths and anonymous volumes in which agents have found the data of each replica.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
-    pub data_homes: OrdMap<u32, crate::volumes::DataHome>,
+    pub data_homes: OrdMap<u32, crate::model::volumes::data::DataHome>,
     /// The last node on which a replica had to leave its anonymous volumes, until the job is restarted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volumes_left_on: Option<NodeName>,

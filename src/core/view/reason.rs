@@ -101,6 +101,10 @@ impl Render for Reason {
             Self::VolumeChanged { volume } => {
                 format!("its copy of volume {volume} may be another now")
             }
+            Self::DataNotReverted { volume, cause } => format!(
+                "{}; not reverted, since the earlier version lacks what was written to volume {volume}",
+                cause.sentence()
+            ),
             Self::VolumeMoving { to } => format!("it moves to {to} with a volume"),
             Self::NameClaimed { name } => format!("{name} claimed"),
             Self::NameReleased { name } => format!("{name} released"),

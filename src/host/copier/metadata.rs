@@ -11,9 +11,16 @@ use crate::record::{ExtendedAttribute, FileTime, PutEntry, TreeEntry};
 
 /// Linux' limit for a value, and for the list of names.
 const ATTRIBUTE_BYTES: usize = 64 << 10;
-/// Prefixes of attributes that a host or its file system sets for itself.
-const HOST_ATTRIBUTES: [&[u8]; 5] =
-    [b"security.selinux", b"security.ima", b"security.evm", b"btrfs.", b"trusted.SGI_ACL_"];
+/// Prefixes of attributes that a host or its file system sets for itself, and of those with which
+/// agents describe a directory.
+const HOST_ATTRIBUTES: [&[u8]; 6] = [
+    b"security.selinux",
+    b"security.ima",
+    b"security.evm",
+    b"btrfs.",
+    b"trusted.SGI_ACL_",
+    b"user.orch.",
+];
 
 /// Refers to a file without opening it, which for a device or a pipe would have effects.
 pub(crate) fn open_handle(directory: &File, name: &[u8]) -> Result<File, Errno> {

@@ -43,6 +43,10 @@ pub(crate) fn changed_at(stat: &Stat) -> Duration {
     Duration::new(stat.st_ctime.max(0) as u64, stat.st_ctime_nsec as u32)
 }
 
+pub(crate) fn modified_at(stat: &Stat) -> Duration {
+    Duration::new(stat.st_mtime.max(0) as u64, stat.st_mtime_nsec as u32)
+}
+
 pub(crate) fn tracks_mapped_writes(root: &File) -> io::Result<bool> {
     Ok(TRACKS_MAPPED_WRITES.contains(&(fstatfs(root)?.f_type as u32)))
 }

@@ -9,7 +9,9 @@ use std::time::{Duration, Instant};
 use bytes::{Bytes, BytesMut};
 
 use crate::record::{BATCH_BYTES, BlockHash, CopyChannel, FileData, PutEntry, TreeRecord};
-use crate::scan::{SETTLE_TIME, ScanSink, changed_at, now, scan, tracks_mapped_writes};
+use crate::scan::{
+    SETTLE_TIME, ScanSink, changed_at, modified_at, now, scan, tracks_mapped_writes,
+};
 use crate::walk::walk;
 
 /// Batches of the index that are requested ahead.
@@ -68,8 +70,12 @@ impl TreeSender {
             channel.receive()?;
         }
         if is_last {
+            let top = rustix::fs::fstat(&root)?;
             walk(&root, &mut |file| {
-                if (began..=now()).contains(&changed_at(&file.stat)) {
+                // An agent's stamp changes the inode of the root at any time, and is not copied.
+                let is_root = file.stat.st_ino == top.st_ino && file.stat.st_dev == top.st_dev;
+                let at = if is_root { modified_at(&file.stat) } else { changed_at(&file.stat) };
+                if (began..=now()).contains(&at) {
                     let why = "changed during the last pass; stop the program that writes to it";
                     return Err(io::Error::other(why));
                 }

@@ -258,6 +258,13 @@ fn a_pass_is_not_verified_if_either_side_differs_from_what_was_sent() {
     assert!(error.to_string().contains("./f: changed during the last pass"), "{error}");
 
     let mut pair = with_file();
+    let source = pair.top.path().join("a");
+    let flags = rustix::fs::XattrFlags::empty();
+    let mut stamp =
+        |_: &mut Vec<u8>| rustix::fs::setxattr(&source, "user.orch.1", b"a", flags).unwrap();
+    assert!(pair.pass(true, &mut stamp).unwrap());
+
+    let mut pair = with_file();
     pair.copy();
     pair.run("cd ..; mv a away; mkdir a");
     assert!(pair.pass(true, &mut |_| ()).unwrap_err().to_string().contains("was replaced"));

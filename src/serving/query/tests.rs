@@ -85,7 +85,7 @@ impl Cluster {
         for alloc in self.state.allocs().filter(|alloc| !alloc.ended() && chosen(alloc)) {
             let spec = self.state.job(&alloc.job).expect("a job").spec_of(alloc.version).clone();
             let task = TaskState {
-                container_id: Some(format!("c{}", alloc.id.0)),
+                container_id: Some(format!("c{}", alloc.id.0).into()),
                 started_at: Some(self.now),
                 error: error.to_owned(),
                 exit_code: (!error.is_empty()).then_some(3),

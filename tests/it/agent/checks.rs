@@ -123,7 +123,7 @@ fn not_ready(report: &AllocReport, reason: &str) -> bool {
 }
 
 fn pid(report: &AllocReport) -> Option<String> {
-    report.tasks.values().next()?.container_id.clone()
+    report.tasks.values().next()?.container_id.as_deref().map(str::to_owned)
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -25,7 +25,7 @@ fn running(report: &orch::model::jobs::allocation::AllocReport) -> bool {
 }
 
 fn id_of(report: &orch::model::jobs::allocation::AllocReport) -> String {
-    report.tasks.values().next().unwrap().container_id.clone().unwrap()
+    report.tasks.values().next().unwrap().container_id.as_deref().map(str::to_owned).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -23,7 +23,7 @@ fn stopped(report: &AllocReport) -> bool {
 }
 
 fn handle(report: &AllocReport) -> String {
-    report.tasks.values().next().unwrap().container_id.clone().unwrap()
+    report.tasks.values().next().unwrap().container_id.as_deref().map(str::to_owned).unwrap()
 }
 
 fn lives(report: &AllocReport) -> bool {

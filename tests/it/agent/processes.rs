@@ -20,7 +20,8 @@ fn running(report: &AllocReport) -> bool {
 }
 
 fn pid_of(report: &AllocReport) -> i32 {
-    let handle = report.tasks.values().next().unwrap().container_id.clone().unwrap();
+    let handle =
+        report.tasks.values().next().unwrap().container_id.as_deref().map(str::to_owned).unwrap();
     handle.strip_prefix("pid:").unwrap().parse().unwrap()
 }
 

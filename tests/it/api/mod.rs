@@ -230,7 +230,7 @@ impl TestApi {
         for alloc in state.allocs().filter(|alloc| !alloc.ended()) {
             let spec = state.job(&alloc.job).unwrap().spec_of(alloc.version).clone();
             let task = orch::model::jobs::allocation::TaskState {
-                container_id: Some(format!("c{}", alloc.id.0)),
+                container_id: Some(format!("c{}", alloc.id.0).into()),
                 started_at: Some(self.context.clock.now()),
                 ..Default::default()
             };

@@ -41,7 +41,8 @@ fn two_volumes_are_saved_at_one_moment_with_a_bounded_pause() {
     shell.run(&line(&format!("orch stop db --wait; cp -a {data} old; touch {data}/new"))).ok();
     shell.run(&line("orch volume rm wal --yes -p $ORCH_PROJECT; orch backup restore b wal")).ok();
     shell.run(&line("orch backup restore b data --replace")).ok().says(&["saved together"]);
-    let compare = format!("rsync -aHAXni --checksum --delete --exclude n old/ {data}");
+    let compare =
+        format!("rsync -aHAXni -f '-x user.orch.*' --checksum --delete --exclude n old/ {data}");
     assert_eq!(shell.run(&compare).ok().stdout, "");
     let [data, wal] = [data, wal].map(|path| std::fs::read(path + "/n").unwrap().len());
     assert!(data > 0 && (data..=data + 1).contains(&wal), "{data} {wal}");

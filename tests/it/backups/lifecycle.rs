@@ -31,7 +31,8 @@ fn restic_reads_what_was_saved_and_a_lost_node_is_replaced() {
     site.run(&format!("restic check --read-data; restic restore {last} --target out")).ok();
     site.run("orch backup restore b data --as trial").ok();
     for copy in ["out/data", "$V/trial"] {
-        let compare = format!("rsync -aHAXni --checksum --delete $V/data/ {copy}");
+        let compare =
+            format!("rsync -aHAXni -f '-x user.orch.*' --checksum --delete $V/data/ {copy}");
         assert_eq!(site.run(&compare).ok().stdout, "");
     }
     site.run("orch backup restore b data --as trial").code(4).says(&["--replace"]);

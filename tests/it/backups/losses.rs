@@ -27,7 +27,9 @@ fn the_last_full_snapshot_stays_until_the_loss_is_accepted_or_repaired() {
 
     // The repository is the only record, and new data is not the lost data.
     site.run("orch backup rm b -y; put --keep 0s --keep-last 1").ok();
-    site.run("orch backup restore b rows --as trial").ok().says(&["has lost most"]);
+    site.run("orch backup restore b rows --as trial")
+        .code(4)
+        .says(&["has lost most", "--snapshot"]);
     let losses = run("head -c 20K /dev/urandom > $V/rows/f; orch backup run b --accept-expiry");
     assert_eq!(losses.as_array().unwrap().len(), 2, "{losses}");
     let loss = losses.as_array().unwrap().iter().find(|one| one["volume"] == "rows").unwrap();
@@ -102,5 +104,7 @@ fn a_restored_volume_gets_no_older_snapshot_in_place_of_a_missing_one() {
     site.run(&format!("mkdir away; mv $R/snapshots/{last}* away; {restore}"))
         .code(4)
         .says(&["its last snapshot may be", &format!("--snapshot {earlier:.8}")]);
-    site.run(&format!("mv away/* $R/snapshots; {restore}")).ok().says(&[&last[..8]]);
+    let undone =
+        format!("has undone the writes of a later snapshot; for that, add --snapshot {last:.8}");
+    site.run(&format!("mv away/* $R/snapshots; {restore}")).ok().says(&[&earlier[..8], &undone]);
 }

@@ -29,7 +29,8 @@ fn no_way_in_leaves_data_for_an_empty_volume_without_consent() {
     shell.run("orch run new.yaml --accept-empty").ok().says(&["db version 2 is up"]);
 
     // The old volume has its data, until it is removed.
-    shell.run("orch release undo; orch rollback db --to 2; orch rollback db --to 1").ok();
+    shell.run("orch release undo").code(4).says(&["orch volume use old --node n1"]);
+    shell.run("orch volume use old --node n1; orch release undo").ok();
     shell.wait("orch volume rm new --yes");
     shell.run("orch rollback db --to 2").code(4).says(&refused);
     shell.run("orch rollback db --to 2 --accept-empty").ok();

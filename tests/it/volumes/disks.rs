@@ -276,7 +276,7 @@ fn a_job_waits_on_an_older_copy_of_its_agents_data_directory() {
     shell.run(&format!("rm -r {directory}; mv old {directory}; orch restart db --detach")).ok();
     cluster.start_member("n1");
     shell.wait("orch volume status data | grep 'n1: replaced'");
-    shell.wait("orch status db | grep 'older copy of its data directory'");
+    shell.wait("orch status db | grep 'continue with the files that are there now'");
     shell.run("orch volume save data file").ok().says(&["the copy on n1 is replaced"]);
     has_starts(1);
     shell.run("orch volume reset data").ok();

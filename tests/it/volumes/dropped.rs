@@ -56,5 +56,5 @@ fn a_terminal_is_asked_and_a_script_is_refused_before_a_job_loses_its_volume() {
     shell
         .run("orch volume rm new --yes")
         .ok()
-        .says(&["warning: dump mounts volume new in its runs"]);
+        .says(&["is the last copy", "dump mounts volume new in its runs"]);
 }

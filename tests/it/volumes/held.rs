@@ -118,7 +118,6 @@ fn no_way_in_returns_a_service_to_an_older_volume_without_a_choice() {
     write("rows", "exec sleep 999");
     for command in [
         "rollback db --yes --accept-empty",
-        "release undo --yes --accept-empty",
         "run db.yaml --yes --accept-empty",
         "snapshot restore old.snap --yes",
     ] {

@@ -12,6 +12,7 @@ mod move_faults;
 mod moves;
 mod procedures;
 mod records;
+mod reverts;
 mod writers;
 
 pub(crate) use self::records::{postgres, system_mounts};

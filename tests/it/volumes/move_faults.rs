@@ -91,7 +91,8 @@ impl MovingDatabase {
         self.wait_for(phase);
         if phase == "starting" {
             self.shell.wait(&format!("[ -s {new}/first ]"));
-            let compare = format!("rsync -aHAXni --checksum --delete {old}/ {new}");
+            let compare =
+                format!("rsync -aHAXni -f '-x user.orch.*' --checksum --delete {old}/ {new}");
             assert_eq!(self.shell.run(&compare).ok().stdout, "");
         }
     }

@@ -64,7 +64,10 @@ fn an_application_moves_with_all_its_volumes_and_follows_a_drain_back() {
 
     shell.run(start).ok().says(&["moved from n1 to n2"]);
     assert_eq!(
-        shell.run(&format!("rsync -aHAXni --checksum --delete {old}/ {new}")).ok().stdout,
+        shell
+            .run(&format!("rsync -aHAXni -f '-x user.orch.*' --checksum --delete {old}/ {new}"))
+            .ok()
+            .stdout,
         ""
     );
     append("n1 n2");
@@ -86,5 +89,7 @@ fn an_application_moves_with_all_its_volumes_and_follows_a_drain_back() {
         .run("orch stop --file compose.yaml --wait; orch volume rm shop_data --node n1 --yes")
         .ok();
     shell.run("orch node eligible n2; orch run --detach compose.yaml").ok();
-    append("n2");
+    // The anonymous volume has not been removed, and follows the drain.
+    shell.wait("orch exec shop/app -- cat /d/rows | xargs | grep -x 'n1 n2 n1'");
+    shell.wait("orch exec shop/db -- test ! -e /d/rows");
 }

@@ -1737,6 +1737,7 @@ export interface components {
              *     jobs use, or remove this copy.
              */
             returned?: boolean;
+            stamped_at?: components["schemas"]["Time"] | null;
             /**
              * @description The copy's state. `new`: no task has used the copy yet. `unreachable`: the copy's node is
              *     not connected. `missing`, `replaced` (by another volume of the same name) and

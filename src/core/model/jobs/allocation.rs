@@ -393,7 +393,7 @@ pub struct TaskState {
     pub phase: TaskPhase,
     /// The container ID, or `pid:N` for a process.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub container_id: Option<String>,
+    pub container_id: Option<Box<str>>,
     /// The task's image; only reported for a task in [`Grant::images`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub image: Option<Box<Image>>,
@@ -449,7 +449,7 @@ pub struct TaskState {
     /// The host paths and anonymous volumes in which a task of a service has data on its node. None
     /// until its agent has looked, and below format 6.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub data: Option<Arc<[DataMount]>>,
+    pub data: Sparse<Option<Vec<DataMount>>>,
 }
 
 impl TaskState {

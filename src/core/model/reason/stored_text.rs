@@ -119,10 +119,6 @@ pub fn with(reason: &Reason, nested: fn(&Reason) -> String) -> String {
         Reason::NoHealthyVersion { cause } => {
             format!("{}; there is no earlier version that was healthy to go back to", nested(cause))
         }
-        Reason::DataNotReverted { volume, cause } => format!(
-            "{}; not reverted, since the earlier version lacks what was written to volume {volume}",
-            nested(cause)
-        ),
         Reason::PlanFailed { job, cause } => format!("{job}: {}", nested(cause)),
         Reason::EarlierRunActive => "waits until the earlier run has ended".into(),
         Reason::OverlapSkipped => "left out: an earlier run has not ended".into(),
@@ -224,6 +220,7 @@ pub fn with(reason: &Reason, nested: fn(&Reason) -> String) -> String {
         ),
         // These never occur below format 3; their sentences are in `view::reason`.
         Reason::SecretNotReverted { .. }
+        | Reason::DataNotReverted { .. }
         | Reason::MigrationUndone { .. }
         | Reason::VolumeChanged { .. }
         | Reason::VolumeMoving { .. }

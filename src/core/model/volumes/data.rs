@@ -3,12 +3,15 @@
 //! Each writable one may, unless it is exempt here. Only the agent knows whether it does: whether an
 //! anonymous volume was written to, and whether a host path is on the node's own disks.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::path::{Component, Path};
 
 use serde::{Deserialize, Serialize};
 
-use crate::jobs::job::{TaskSpec, VolumeMount, VolumeSource};
+use crate::jobs::job::{JobSpec, TaskSpec, VolumeMount, VolumeSource};
+use crate::name::{NodeName, TaskName};
+use crate::values::sparse::static_default;
 
 /// The paths at and below which nothing is an application's data.
 const SYSTEM_PATHS: [&str; 12] = [
@@ -42,12 +45,33 @@ pub enum DataMount {
     Anonymous(String),
 }
 
+static_default!(Option<Vec<DataMount>>, None);
+
 impl fmt::Display for DataMount {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::HostPath(path) => write!(f, "the host path {path}"),
             Self::Anonymous(target) => write!(f, "the anonymous volume at {target}"),
         }
+    }
+}
+
+/// The host paths and anonymous volumes with the data of a replica.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DataHome {
+    pub node: NodeName,
+    pub mounts: BTreeSet<(TaskName, DataMount)>,
+}
+
+impl DataHome {
+    /// Those that a version needs. A renamed task may still have the same host path.
+    pub fn mounts<'h>(&'h self, spec: &'h JobSpec) -> impl Iterator<Item = &'h DataMount> {
+        let needed = self.mounts.iter().filter(|(name, mount)| {
+            let is_of_host = matches!(mount, DataMount::HostPath(_));
+            let mut tasks = spec.tasks.iter().filter(|task| is_of_host || task.name == *name);
+            tasks.any(|task| task.keeps_data(mount))
+        });
+        needed.map(|(_, mount)| mount)
     }
 }
 

@@ -5,6 +5,7 @@
 pub mod data;
 pub mod directory;
 pub mod moves;
+pub mod stamp;
 pub mod survey;
 pub mod volume;
 pub mod writers;

@@ -2,12 +2,14 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::stamp::DataStamp;
 use crate::jobs::allocation::Allocation;
 use crate::jobs::job::{
     JobKind, JobSpec, MountOptions, TaskRuntime, TaskSpec, VolumeMount, VolumeSource,
 };
 use crate::name::{JobId, NodeName, ProjectName, TaskName};
 use crate::projects::project::ISOLATED_VOLUME;
+use crate::time::Timestamp;
 use crate::values::sparse::static_default;
 
 /// The name prefix of the further copies that a node has of a volume with `per_replica`. No job can
@@ -135,6 +137,13 @@ pub struct VolumeGrant {
     /// the copy is rolled back, so that a new mark causes no new orders.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mark: Option<CopyMark>,
+    /// The stamp that the copy may not be behind. An assignment has the newest; in the state, it
+    /// only follows a change of the branch or a refusal, so that a rise causes no new orders.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stamp: Option<Box<DataStamp>>,
+    /// In an assignment: the number of the copy's last move that the servers know of.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_move: Option<u64>,
     /// The writable mounts, by task and target, that are read-only since a service runs on the
     /// database in them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -144,8 +153,18 @@ pub struct VolumeGrant {
 impl VolumeGrant {
     /// The grant of a copy that may be created.
     pub fn new(id: VolumeId, number: u32, writes: bool) -> Self {
-        let (shares_with, read_only) = Default::default();
-        Self { id, number, writes, expected: None, shares_with, mark: None, read_only }
+        let (shares_with, stamp, last_move, read_only) = Default::default();
+        Self {
+            id,
+            number,
+            writes,
+            expected: None,
+            shares_with,
+            mark: None,
+            stamp,
+            last_move,
+            read_only,
+        }
     }
 }
 
@@ -319,12 +338,27 @@ pub fn recover_command(project: &ProjectName) -> String {
     format!("orch volume recover -p {project}")
 }
 
-/// Why the jobs of a copy wait whose agent lacks its [`CopyMark`].
-pub fn rolled_back_text(name: &str, node: &NodeName, project: &ProjectName) -> String {
+/// Why the jobs of a copy wait that has gone back in time. `gap` has the times of its stamp and of
+/// the record; without it, its agent lacks its [`CopyMark`].
+pub fn rolled_back_text(
+    name: &str,
+    node: &NodeName,
+    project: &ProjectName,
+    gap: Option<(Timestamp, Timestamp)>,
+) -> String {
+    let why = match gap {
+        Some((found, recorded)) => format!(
+            "has the data of {}, and its jobs last had that of {}; bring back that data",
+            found.to_rfc3339(),
+            recorded.to_rfc3339()
+        ),
+        None => "may lack later writes, since its agent has an older copy of its data directory; \
+                 bring back the newer one"
+            .to_owned(),
+    };
     format!(
-        "volume {name} on {node} may lack later writes, since its agent has an older copy of its \
-         data directory; bring back the newer one, or continue with the files that are there now, \
-         which deletes nothing: orch volume reset {name} --node {node} -p {project}"
+        "volume {name} on {node} {why}, or continue with the files that are there now, which \
+         deletes nothing: orch volume reset {name} --node {node} -p {project}"
     )
 }
 

@@ -102,6 +102,7 @@ impl Site {
             has_driver: false,
             sent_to: self.sent.get(copy).cloned(),
             mark: None,
+            stamp: None,
         }
     }
 

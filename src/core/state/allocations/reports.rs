@@ -158,9 +158,9 @@ fn truncate_task_state(task: &TaskState, has_data: bool) -> TaskState {
     let mut exits = task.exits.clone();
     exits.iter_mut().for_each(|exits| exits.truncate());
     let databases = task.databases.iter().take(VOLUMES_MAX).map(|(place, kind)| (*place, *kind));
-    let data = task.data.as_ref().filter(|_| has_data);
+    let data = if has_data { task.data.as_ref() } else { None };
     TaskState {
-        data: data.map(|all| all.iter().take(VOLUMES_MAX).cloned().collect()),
+        data: data.map(|all| all.iter().take(VOLUMES_MAX).cloned().collect()).into(),
         outputs,
         databases: BTreeMap::from_iter(databases).into(),
         exits,

@@ -332,5 +332,7 @@ rules! {
         GuardedDatabases,
         /// A mount can have `move: manual`.
         ManualMoves,
+        /// The copies of named volumes have stamps, and their moves are numbered.
+        DataStamps,
     }
 }

@@ -1,6 +1,6 @@
 //! The whole state as a file, and what restores and recoveries do to it.
 //!
-//! May use `zk`, `configuration`, `projects`, `runs` and `alerts`.
+//! May use `zk`, `configuration`, `projects`, `volumes`, `runs` and `alerts`.
 //!
 //! What always holds:
 //! - The one change outside of `apply` is a recovery, on a stopped server

@@ -6,13 +6,14 @@ use std::fmt;
 
 use super::OperationKind;
 use super::advice::{UNMOUNTED_DISK, listing_advice, use_command};
-use super::table::{CopyId, CopyStatus, RecordOrigin, Volume, VolumeUser};
+use super::table::{CopyId, CopyStatus, RecordOrigin, Volume, VolumeCopy, VolumeUser};
 use crate::model::jobs::allocation::Allocation;
 use crate::model::jobs::job::{JobKind, JobSpec, VolumeSource};
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::nodes::node::{Node, NodeState};
 use crate::model::runs::workflow::StepAction;
 use crate::model::sources::source::ItemKey;
+use crate::model::time::Timestamp;
 use crate::model::volumes::volume::{
     VolumeGrant, VolumeId, VolumeUse, recover_command, rolled_back_text,
 };
@@ -58,8 +59,13 @@ pub enum VolumeWait {
     Unconfirmed,
     /// Its copy is gone.
     Missing { volume: String, project: ProjectName, node: NodeName, status: CopyCondition },
-    /// The agent of its copy has an older copy of its data directory.
-    RolledBack { volume: String, project: ProjectName, node: NodeName },
+    /// Its copy is behind its record, with the times of both; or its agent's data directory is.
+    RolledBack {
+        volume: String,
+        project: ProjectName,
+        node: NodeName,
+        gap: Option<(Timestamp, Timestamp)>,
+    },
     /// It has several copies, each in words, and none is the job's.
     Choice { volume: String, copies: Vec<String>, more: usize, command: Option<String> },
     /// Its copy was sent to another node, by a move whose outcome is not known.
@@ -100,8 +106,8 @@ impl fmt::Display for VolumeWait {
                 write!(f, "waiting for {node} to list its volumes, since it may have {volume}; ")?;
                 f.write_str(&listing_advice(node, *is_connected))
             }
-            Self::RolledBack { volume, project, node } => {
-                f.write_str(&rolled_back_text(volume, node, project))
+            Self::RolledBack { volume, project, node, gap } => {
+                f.write_str(&rolled_back_text(volume, node, project, *gap))
             }
             Self::Unconfirmed => f.write_str(
                 "its data may be on a node that the cluster has forgotten in its recovery or \
@@ -746,6 +752,11 @@ impl State {
             grant.expected = copy.map(|copy| copy.identity.clone());
             let rolled_back = copy.filter(|copy| copy.is_rolled_back());
             grant.mark = rolled_back.and_then(|copy| self.expected_mark(node, copy));
+            let stamp = copy.and_then(VolumeCopy::expected_stamp);
+            let [before, now] = [&grant.stamp, &stamp].map(|one| one.as_ref().map(|it| it.branch));
+            if before != now || rolled_back.is_some() {
+                grant.stamp = stamp;
+            }
         }
     }
 }

@@ -7,12 +7,13 @@ use serde::{Deserialize, Serialize};
 use super::binding::CopyCondition;
 use super::handover::HandoverTarget;
 use super::history::{CopyEnd, CopyOriginKind};
-use super::marks::ListedMark;
+use super::stamps::marks::ListedMark;
 use super::table::{CopyId, CopyStatus, RecordOrigin, VolumeCopy};
 use super::{CopyChoice, MoveChange, OperationChange};
 use crate::model::backups::CopyBackup;
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::nodes::node::NodeState;
+use crate::model::volumes::stamp::StampReading;
 use crate::model::volumes::volume::{VolumeEvent, VolumeId, VolumeIdentity};
 use crate::state::format::Rule;
 use crate::state::machine::cost;
@@ -73,6 +74,9 @@ pub struct FoundVolume {
     pub sent_to: Option<HandoverTarget>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mark: Option<ListedMark>,
+    /// None if the listing had no order for its stamp, or could not carry that out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stamp: Option<StampReading>,
 }
 
 impl From<VolumeChange> for Command {
@@ -347,6 +351,7 @@ impl ApplyContext<'_> {
         let is_first = copy.identity.0.is_empty();
         copy.twin_removed_at = None;
         copy.record_mark(agent_id, listed);
+        copy.record_stamp(listed);
         if copy.is_replaced_by(&listed.identity) {
             copy.status = CopyStatus::Replaced;
         } else if before != CopyStatus::New || was_used {
@@ -366,6 +371,7 @@ impl ApplyContext<'_> {
             _ => {}
         }
         self.recognize_known(id, listed, is_first);
+        self.stamp_unstamped(id, listed);
     }
 
     fn record_absent(&mut self, id: &VolumeId, copy: &CopyId, since: u64) {
@@ -443,6 +449,7 @@ impl ApplyContext<'_> {
         known.backup = if continues { from.cloned().map(Into::into) } else { None };
         known.is_disposable = false;
         self.record_consent(id, &copy);
+        self.begin_branch(id, &copy);
         self.emit_volume(id, &copy, VolumeEvent::Restored);
         if let Some(replaced) = replaced {
             self.replace_copy(id, &replaced, &copy);
@@ -460,6 +467,7 @@ impl ApplyContext<'_> {
             // It is the same copy, so it keeps its identity, its history and its backups.
             known.mark = None;
             known.status = CopyStatus::Present;
+            self.begin_branch(id, copy);
             self.emit_volume(id, copy, VolumeEvent::Reset);
             self.renew_volume_grants(&copy.node);
             return;

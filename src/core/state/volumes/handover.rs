@@ -1,5 +1,5 @@
 //! Copies that were sent to another node by a move whose outcome the state lacks, as after a
-//! recovery or the restore of another cluster's snapshot.
+//! recovery, the restore of another cluster's snapshot, or a revert of the servers' disks.
 //!
 //! The sender's agent reports the move. Its copy may be outdated, so only an operator can choose it.
 
@@ -20,6 +20,9 @@ use crate::state::{ApplyContext, State};
 pub struct HandoverTarget {
     pub node: NodeName,
     pub identity: VolumeIdentity,
+    /// The number of the move, if it is above the last one that the record of its source has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub later_move: Option<u64>,
 }
 
 /// A move that the agent of its source has reported.
@@ -167,7 +170,10 @@ impl ApplyContext<'_> {
         let Some(target) = &listed.sent_to else { return };
         let Some(volume) = self.state.volumes.get(&listed.id) else { return };
         let Some(copy) = volume.copies.get(id) else { return };
-        if copy.is_gone() || copy.handover.as_ref().is_some_and(|known| known.target == *target) {
+        let later_move = target.later_move;
+        let target = &HandoverTarget { later_move: None, ..target.clone() };
+        let is_known = copy.handover.as_ref().is_some_and(|known| known.target == *target);
+        if copy.is_gone() || (is_known && later_move.is_none()) {
             return;
         }
         self.work.add_each(volume.users.len(), cost::JOB);
@@ -175,7 +181,14 @@ impl ApplyContext<'_> {
         let is_pinned = jobs.any(|job| self.state.pins_by_name(job.spec(), &id.node, &target.node));
         let status = if is_pinned { HandoverStatus::Pinned } else { HandoverStatus::Open };
         if let Some(copy) = self.state.volumes.copy_mut(&listed.id, id) {
-            copy.handover = Some(CopyHandover { target: target.clone(), status });
+            if !is_known {
+                copy.handover = Some(CopyHandover { target: target.clone(), status });
+            }
+            copy.last_move = copy.last_move.max(later_move);
+        }
+        if later_move.is_some() {
+            // Their agent has refused to start them. Their replacements wait for a choice.
+            self.stop_holders(&listed.id, id);
         }
     }
 }

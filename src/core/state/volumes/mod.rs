@@ -8,14 +8,14 @@
 //! withholds those that come back. An operator decides among several copies with `choice`, to which
 //! `advice` leads. `dropped` records the data that a new version leaves unused, with `renames` for
 //! new jobs, and `writers` the databases in volumes. `turns` keeps their writers first.
-//! `frameworks` and `system` cover the jobs that no copy binds to a node. `marks` notices a host
-//! that was rolled back. `operations` has the restores, uploads, removals and recoveries. Start at
+//! `frameworks` and `system` cover the jobs that no copy binds to a node. `stamps` notices a disk
+//! or a host that was rolled back. `operations` has the restores, uploads, removals and recoveries. Start at
 //! `table`.
 //!
-//! `homes` keeps a replica with its host paths and anonymous volumes, and `older` a service from a
-//! volume that lacks its later writes.
+//! `homes` keeps a replica with its host paths and anonymous volumes, and `choice/older` a service
+//! from a volume that lacks its later writes.
 //!
-//! The folder also has `anonymous`. May use `allocations`.
+//! May use `allocations`.
 //!
 //! What always holds:
 //! - No task starts on a new copy of a volume in place of a known one: `state/volumes/binding`
@@ -34,7 +34,6 @@
 //!   changed (`agent/volumes/fence`).
 
 mod advice;
-mod anonymous;
 mod awaited;
 mod binding;
 mod change;
@@ -45,10 +44,8 @@ mod handover;
 mod history;
 mod homes;
 mod lost_writes;
-mod marks;
 mod mounts;
 mod moves;
-mod older;
 mod operations;
 mod pinned;
 mod recovery;
@@ -56,6 +53,7 @@ mod renames;
 mod replicas;
 mod returns;
 mod sharing;
+mod stamps;
 mod system;
 mod table;
 mod turns;
@@ -63,21 +61,19 @@ mod writers;
 
 pub use self::binding::{CopyCondition, VolumeWait, job_in_words};
 pub use self::change::{FoundVolume, VolumeChange, VolumeListing};
-pub use self::choice::{CopyChoice, CopyChoiceError};
+pub use self::choice::{CopyChoice, CopyChoiceError, OlderVolume};
 pub(crate) use self::dropped::DroppedVolumeTable;
 pub use self::dropped::{DroppedVolume, UnusedData};
 pub use self::handover::HandoverTarget;
 pub use self::history::{CopyEnd, CopyOrigin, CopyOriginKind, FormerCopy};
-pub use self::homes::DataHome;
-pub use self::marks::ListedMark;
 pub use self::mounts::MountStorage;
 pub use self::moves::{MoveChange, MoveStep, STABLE_MIN};
-pub use self::older::OlderVolume;
 pub use self::operations::{
     AnonymousMount, OperationChange, OperationFault, OperationKind, OperationOrder, OperationPhase,
     OperationProgress, OperationRecord, OperationResult, OperationSnapshot, OperationSource,
     OperationStep, OperationVolume, OperationVolumeStatus,
 };
+pub use self::stamps::marks::ListedMark;
 pub use self::table::{
     CopyId, CopyStatus, SavedCopy, Volume, VolumeCopy, VolumeTable, VolumeUser, VolumeWrite,
 };

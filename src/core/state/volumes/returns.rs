@@ -277,6 +277,8 @@ impl ApplyContext<'_> {
                 copy.has_returned = known.has_returned;
                 copy.outdated_at = known.outdated_at;
                 copy.own_series = known.own_series;
+                copy.stamp = known.stamp;
+                copy.last_move = known.last_move;
             }
             self.check_superseded(id, new);
         }

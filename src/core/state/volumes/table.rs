@@ -8,15 +8,16 @@ use serde::{Deserialize, Serialize};
 
 use super::handover::CopyHandover;
 use super::history::{CopyOrigin, FormerCopy};
-use super::marks::ReportedMark;
 use super::operations::{OperationRecord, OperationTable};
 use super::renames::MountPurpose;
+use super::stamps::marks::ReportedMark;
 use crate::machine::table::CounterJump;
 use crate::machine::time::{change_each, shift_all};
 use crate::model::backups::CopyBackup;
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::time::{TimeShift, Timestamp};
 use crate::model::volumes::moves::{InactiveCopy, InactiveStatus, VolumeMove};
+use crate::model::volumes::stamp::StampRecord;
 use crate::model::volumes::volume::{VolumeId, VolumeIdentity};
 use crate::state::State;
 use crate::state::machine::table::Table;
@@ -117,6 +118,12 @@ pub struct VolumeCopy {
     /// An operator has chosen, reset or restored it since a service last left its volume.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_agreed: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) stamp: Option<Box<StampRecord>>,
+    /// The number of the last move that has read it. Its agent remembers a move with that number, so
+    /// a higher one there shows that the servers have gone back in time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_move: Option<u64>,
 }
 
 /// What is known of a copy.

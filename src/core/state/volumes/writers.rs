@@ -97,8 +97,11 @@ impl State {
         let isolated = |spec: &JobSpec| self.isolated_as(&spec.id()).is_some();
         let guarded = |mount: WriteMount<'s>| {
             let id = &mount.directory.volume;
-            // A process has no mounts that could be read-only.
-            let volume = self.volumes.get(id).filter(|_| !id.is_process)?;
+            if id.is_process {
+                // A process has no mounts that could be read-only.
+                return None;
+            }
+            let volume = self.volumes.get(id)?;
             let copies = volume.copies.keys().filter(|copy| {
                 at.is_none_or(|(node, grants)| {
                     copy.node == *node
@@ -121,7 +124,11 @@ impl State {
                         return None;
                     };
                     let is_unsearched = alloc.tasks.values().all(|task| task.databases.is_empty());
-                    self.job(&alloc.job)?.databases.get(name).copied().filter(|_| is_unsearched)
+                    if is_unsearched {
+                        self.job(&alloc.job)?.databases.get(name).copied()
+                    } else {
+                        None
+                    }
                 };
                 let kind =
                     all.iter().find_map(|own| reported(alloc, own).or_else(|| recorded(own)));

@@ -75,6 +75,10 @@ pub struct CopyRecord {
     /// The time when the copy was last mounted for writing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_mounted_at: Option<Time>,
+    /// The time of the last stamp that the agent has put on the copy's directory. orch notices if
+    /// the copy's disk goes back to a state from before this time. Absent if the copy has no stamp.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stamped_at: Option<Time>,
     /// The time of the copy's last backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_backup_at: Option<Time>,

@@ -65,7 +65,7 @@ pub(crate) enum Event {
     /// A task's own metrics were read; `error` is empty if that worked.
     Scraped { key: TaskKey, error: String },
     /// The host paths and anonymous volumes of a running task were searched for data.
-    DataFound { key: TaskKey, found: std::sync::Arc<[crate::model::volumes::data::DataMount]> },
+    DataFound { key: TaskKey, found: Vec<crate::model::volumes::data::DataMount> },
     /// The totals of a running step's `$ORCH_USAGE`, and why they may be incomplete.
     UsageRead { key: TaskKey, usage: Amounts, problem: Option<String> },
     /// The kernel's count of kills for memory was read, in the run that began at `started_at`.

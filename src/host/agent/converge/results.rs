@@ -111,7 +111,7 @@ impl AllocReconciler {
                 self.update_task(&key, |task, _| task.state.scrape_error = error.into());
             }
             Event::DataFound { key, found } => {
-                self.update_task(&key, |task, _| task.state.data = Some(found));
+                self.update_task(&key, |task, _| task.state.data = Some(found).into());
             }
             Event::UsageRead { key, usage, problem } => {
                 self.update_task(&key, |task, _| {

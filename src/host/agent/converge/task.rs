@@ -324,7 +324,7 @@ impl Task {
                     self.new_run();
                 }
                 self.handle = Some(found.handle.clone());
-                self.state.container_id = self.handle.clone();
+                self.state.container_id = self.handle.as_deref().map(Box::from);
                 // Inspected once, to learn when it started.
                 self.seen = match self.state.started_at {
                     Some(_) if self.state.phase == TaskPhase::Running => ObservedState::Running,
@@ -445,7 +445,7 @@ impl Task {
         self.live = true;
         self.state.phase = TaskPhase::Running;
         self.state.started_at = Some(started_at);
-        self.state.container_id = self.handle.clone();
+        self.state.container_id = self.handle.as_deref().map(Box::from);
         self.state.finished_at = None;
         self.state.clear_error();
         if !self.has_check {

@@ -60,7 +60,7 @@ impl TaskHook for DataWatch {
             let mut interval = FIRST_INTERVAL;
             loop {
                 let of_host = local.iter().cloned().map(DataMount::HostPath);
-                let found = Arc::<[_]>::from_iter(of_host.chain(written(volumes.clone()).await));
+                let found = Vec::from_iter(of_host.chain(written(volumes.clone()).await));
                 if reported.replace(found.clone()).is_none_or(|before| before != found) {
                     let event = converge::Event::DataFound { key: key.clone(), found };
                     let _ = events.send(Event::Reconcile(event)).await;

@@ -83,6 +83,7 @@ impl TaskStart {
         };
         // A pull, and the waits above, can take minutes since the first check.
         check::check(&*self.runtime, &self.order, reuse).await?;
+        self.handovers.check_known(&self.order).await?;
         let spec = &self.order.spec;
         let named =
             Vec::from_iter(spec.volumes.iter().filter_map(|mount| spec.volume_of(mount, None)));

@@ -99,8 +99,8 @@ impl StandIn {
     }
 
     async fn update(&mut self, is_needed: bool) -> io::Result<()> {
-        let dns = self.dns.as_ref().filter(|_| is_needed);
-        let tunnel_port = self.network.userspace_port().filter(|_| is_needed);
+        let dns = if is_needed { self.dns.as_ref() } else { None };
+        let tunnel_port = if is_needed { self.network.userspace_port() } else { None };
         let revision = (dns.and_then(Dns::revision), tunnel_port);
         self.process.take_if(|(process, _)| !matches!(process.try_wait(), Ok(None)));
         let (process, known) = match &mut self.process {

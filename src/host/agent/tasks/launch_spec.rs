@@ -14,7 +14,7 @@ use crate::model::jobs::job::{JobKind, LegacyEnvironment, Protocol, TaskRuntime,
 use crate::model::mesos::marathon::{LABEL_ID, LABEL_SERVICE_PORTS, instance_id, task_id};
 use crate::model::name::{AllocId, JobId, NodeName, PortName, ProjectName, TaskName};
 use crate::model::projects::ownership::ClusterName;
-use crate::model::volumes::volume::{CopyMark, VolumeId, VolumeIdentity, VolumeUse};
+use crate::model::volumes::volume::{VolumeGrant, VolumeId, VolumeIdentity, VolumeUse};
 use crate::sandbox::SandboxPaths;
 use crate::secrets::TaskSecretInputs;
 
@@ -147,8 +147,8 @@ pub struct LaunchSpec {
     pub purged_up_to: Option<AllocId>,
     /// The named volumes that have to exist, with their identities.
     pub expected_volumes: BTreeMap<String, VolumeIdentity>,
-    /// The marks that the agent's records of those must have.
-    pub expected_marks: BTreeMap<VolumeId, CopyMark>,
+    /// The grants of its allocation, with what else those volumes must have, by their names here.
+    pub grants: BTreeMap<VolumeId, VolumeGrant>,
 }
 
 /// What the anonymous volumes of a task belong to.
@@ -238,10 +238,10 @@ impl LaunchSpec {
         });
         let expected_volumes = expected_volumes.collect();
         let grants = assignment.grant.volumes.iter();
-        let marks = grants.filter_map(|grant| Some((grant.id.copy(grant.number), grant.mark?)));
+        let grants = grants.map(|grant| (grant.id.copy(grant.number), grant.clone()));
         let mut order = Self {
             expected_volumes,
-            expected_marks: marks.collect(),
+            grants: grants.collect(),
             key: TaskKey { alloc: assignment.id, task: task.clone() },
             owner: owner.clone(),
             generation: assignment.grant.generation,
@@ -500,6 +500,8 @@ mod tests {
             expected: None,
             shares_with: Vec::new(),
             mark: None,
+            stamp: None,
+            last_move: None,
             read_only: Vec::new(),
         });
         let assignment = Assignment {

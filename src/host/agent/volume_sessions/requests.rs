@@ -17,15 +17,18 @@ use crate::docker::VolumeOperation;
 use crate::event::Event;
 use crate::limits::{VOLUME_RESTORE_FREE_BYTES, VOLUME_STALL_MS};
 use crate::model::values::validate::is_volume_name;
+use crate::model::volumes::stamp::StampOrder;
 use crate::model::volumes::volume::{VolumeId, VolumeIdentity};
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::{EngineVolumes, Opened, SessionFrame, VolumeAction, VolumeRequest};
+use crate::rpc::{pack, unpack};
 use crate::sessions::engine_access::{EngineAccess, VolumeAccess};
 use crate::sessions::permit::ContainerPermit;
 use crate::sessions::session::{AgentSession, SessionFailure, disconnected};
 use crate::tasks::runtime::Runtime;
 use crate::volumes::check::{DirectoryRecords, probe_volume};
 use crate::volumes::handovers::HandoverStore;
+use crate::volumes::stamps;
 use crate::volumes::store::NoCopy;
 
 /// How long the listing of one volume waits for its probe.
@@ -213,6 +216,17 @@ impl AgentSession {
             if !volume.identity.is_empty() {
                 let id = VolumeId { name: volume.name.clone(), is_process: volume.process };
                 records.set_in_use(&id, volume.mounted).await;
+            }
+        }
+        for order in request.stamp_orders.iter().filter_map(|one| unpack::<StampOrder>(one).ok()) {
+            let named = order.id.copy(order.number);
+            let runtime = access.runtimes.get(if named.is_process { "process" } else { "docker" });
+            let mut all = volumes.iter_mut();
+            let listed = all.find(|one| one.name == named.name && one.process == named.is_process);
+            if let Some((runtime, listed)) = runtime.zip(listed)
+                && let Some(reading) = stamps::follow(&**runtime, listed, order).await
+            {
+                listed.stamp = pack(&reading).unwrap_or_default().into();
             }
         }
         let handovers = HandoverStore::new(&access.data_dir, self.offload);

@@ -122,10 +122,17 @@ async fn check_identities(runtime: &dyn Runtime, order: &LaunchSpec) -> Result<(
             return Err(refusal(order, name, &why));
         }
         let id = VolumeId { name: found.name, is_process: found.process };
-        if let Some(mark) = order.expected_marks.get(&id)
-            && found.marks.is_some_and(|marks| mark.is_missing_from(&marks.times))
+        let Some(grant) = order.grants.get(&id) else { continue };
+        let mut gap = None;
+        if let Some(record) = &grant.stamp
+            && let Some(stamp) = super::stamps::read(runtime, name).await
+            && !record.compare(&stamp).is_whole()
         {
-            let text = rolled_back_text(name, &order.owner.node, &order.job.project);
+            gap = Some((stamp.at, record.at));
+        }
+        let marks = found.marks.zip(grant.mark);
+        if gap.is_some() || marks.is_some_and(|(marks, mark)| mark.is_missing_from(&marks.times)) {
+            let text = rolled_back_text(name, &order.owner.node, &order.job.project, gap);
             return Err(RuntimeError::VolumeNotReady(ReportKind::VolumeMissing, text));
         }
     }

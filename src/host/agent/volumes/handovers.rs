@@ -16,8 +16,11 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::env::Offload;
 use crate::env::disk::{replace, sync_directory};
+use crate::model::jobs::allocation::ReportKind;
 use crate::model::volumes::volume::{VolumeId, VolumeIdentity};
 use crate::rpc::v1::{EngineVolume, VolumeHandover};
+use crate::tasks::launch_spec::LaunchSpec;
+use crate::tasks::runtime::RuntimeError;
 
 /// The handovers of a node.
 pub(crate) struct HandoverStore {
@@ -71,6 +74,30 @@ impl HandoverStore {
         if let Err(error) = self.offload.run(remove).await.and_then(|removed| removed) {
             tracing::warn!(volume = volume.name, %error, "can't remove the record of a move");
         }
+    }
+
+    /// Refuses a start on a copy that a move has sent elsewhere, if the servers don't know that move.
+    pub(crate) async fn check_known(&self, order: &LaunchSpec) -> Result<(), RuntimeError> {
+        for (volume, grant) in &order.grants {
+            let Some((known, identity)) = grant.last_move.zip(grant.expected.as_ref()) else {
+                continue;
+            };
+            let path = self.path(&volume.name, volume.is_process);
+            let found = self.offload.run(move || read(&path)).await.and_then(|found| found);
+            let found = found.map_err(|error| RuntimeError::Failed(error.to_string()))?;
+            if let Some(handover) = found
+                && handover.number > known
+                && !identity.differs_from(&VolumeIdentity(handover.source_identity))
+            {
+                let text = format!(
+                    "volume {} was sent to {} by a move that the servers don't know of; see: orch \
+                     volume status {0}",
+                    volume.name, handover.target_node
+                );
+                return Err(RuntimeError::VolumeNotReady(ReportKind::VolumeMissing, text));
+            }
+        }
+        Ok(())
     }
 
     /// Adds their handovers to the volumes of a listing.

@@ -15,6 +15,7 @@ pub(crate) mod locks;
 pub mod pause_guard;
 pub mod simulated;
 pub(crate) mod staging;
+pub(crate) mod stamps;
 pub mod store;
 mod unchanged;
 pub mod writer_probe;

@@ -89,6 +89,7 @@ pub(super) const CASES: &[Case] = &[
             has_driver: false,
             sent_to: None,
             mark: None,
+            stamp: None,
         };
         let listing = VolumeListing {
             node: parsed("disks"),

@@ -174,6 +174,7 @@ fn found(number: usize) -> FoundVolume {
         has_driver: false,
         sent_to: None,
         mark: None,
+        stamp: None,
     }
 }
 

@@ -89,8 +89,8 @@ pub(super) async fn run(args: UseArgs, context: &Context) -> Result<(), Failure>
             confirm(false, "The jobs continue without those writes.")?;
             shown = plan.warnings;
         }
-        for node in plan.cut_off.into_iter().filter(|_| is_interactive(context)) {
-            if !switched_off.contains(&node) {
+        for node in plan.cut_off {
+            if is_interactive(context) && !switched_off.contains(&node) {
                 confirm_switched_off(&node)?;
                 switched_off.push(node);
             }

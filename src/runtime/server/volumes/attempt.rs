@@ -26,6 +26,7 @@ use crate::operation::OperationAttempt;
 use crate::planner::NodeImages;
 use crate::planner::volume_moves::{check_fit, check_still_free, is_caught_up};
 use crate::rpc::v1::{TransferAction, TransferRequest, VolumeHandover};
+use crate::state::volumes::CopyId;
 use crate::state::volumes::{MoveChange, MoveStep, job_in_words};
 use crate::state::{Command, State};
 use crate::{OperationError, ServerHandle};
@@ -203,7 +204,13 @@ impl MoveAttempt<'_> {
         let staged = staged_by(&self.attempt.state(), &self.one);
         let mut all = Vec::new();
         for copy in &self.one.copies {
+            let (id, source) = CopyId::parse(&copy.source, &order.from);
+            let number = {
+                let state = self.attempt.state();
+                state.volumes().get(&id).and_then(|volume| volume.copies.get(&source)?.last_move)
+            };
             let handover = VolumeHandover {
+                number: number.unwrap_or_default(),
                 source_identity: copy.source_identity.0.clone(),
                 target_identity: copy.target_identity.0.clone(),
                 target_node: order.to.to_string(),

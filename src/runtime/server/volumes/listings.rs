@@ -22,16 +22,21 @@ use crate::model::name::{NodeName, ProjectName};
 use crate::model::nodes::node::{Node, NodeState};
 use crate::model::projects::ownership::{ClusterName, NameKind};
 use crate::model::values::validate::is_volume_name;
+use crate::model::volumes::stamp::StampAction;
 use crate::model::volumes::volume::{VolumeEvent, VolumeId, VolumeIdentity};
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{EngineVolume, EngineVolumes, VolumeRequest};
+use crate::rpc::{pack, unpack};
+use crate::state::format::Rule;
 use crate::state::volumes::{CopyId, FoundVolume, HandoverTarget, VolumeChange, VolumeListing};
 use crate::state::{AllocChange, Command, Event, State};
 use crate::{AgentCall, AgentCallError, OperationError, ServerHandle, SessionOpener};
 
 /// Time between two listings of a node with copies, and of one that misses a copy.
 const INTERVAL: Duration = Duration::from_secs(300);
+/// The same while a task writes to a copy with a stamp, which then rises.
+const STAMP_INTERVAL: Duration = Duration::from_secs(60);
 const MISSING_INTERVAL_MS: u64 = 15_000;
 /// Events within this time cause one listing.
 const BATCH_DELAY: Duration = Duration::from_millis(200);
@@ -121,11 +126,13 @@ impl ListingSchedule {
                             | VolumeEvent::MoveFailed
                             | VolumeEvent::MoveCancelled
                             | VolumeEvent::Chosen
+                            | VolumeEvent::Restored
+                            | VolumeEvent::Reset
                             | VolumeEvent::OperationFailed
                             | VolumeEvent::OperationCancelled
                     ) {
-                        // The node may have staged copies, whose outcome is now known, or a volume
-                        // whose listings were ignored.
+                        // The node may have staged copies, whose outcome is now known, a volume
+                        // whose listings were ignored, or one that is to get a stamp.
                         self.add(node, BATCH_DELAY);
                     }
                     let ids = [false, true].map(|is_process| VolumeId::of_copy(name, is_process).0);
@@ -237,6 +244,7 @@ impl VolumeListings {
         // An agent that has started before its engine must not end the wait with half a listing.
         let is_engine_awaited =
             state.volumes().awaited().contains(&node.name) && node.engine_down_since().is_some();
+        let orders = state.stamp_orders(&node.name, self.consensus.state_time());
         drop(state);
         let has_containers = node.lists_volumes() && (node.has_engine() || is_engine_awaited);
         let has_processes = node.runtimes.contains("process");
@@ -245,6 +253,11 @@ impl VolumeListings {
             let request = VolumeRequest {
                 sizes,
                 mark: true,
+                stamp_orders: orders
+                    .iter()
+                    .filter_map(|one| pack(one).ok())
+                    .map(Into::into)
+                    .collect(),
                 process: !has_containers,
                 ..VolumeRequest::default()
             };
@@ -270,7 +283,17 @@ impl VolumeListings {
         let copies = state.volumes().on(&node.name).flat_map(|(_, volume)| volume.on(&node.name));
         let missing =
             Duration::from_millis(fault::number("MISSING_VOLUME_MS", MISSING_INTERVAL_MS));
-        Ok(copies.map(|(_, copy)| if copy.is_gone() { missing } else { INTERVAL }).min())
+        let of_copies = copies.map(|(_, copy)| if copy.is_gone() { missing } else { INTERVAL });
+        let next = state.stamp_orders(&node.name, self.consensus.state_time());
+        let of_stamps = next.iter().filter_map(|one| match one.action {
+            // An agent that can't write a stamp is not asked more often for that.
+            StampAction::Write(_) => {
+                orders.iter().all(|old| old.branch != one.branch).then_some(BATCH_DELAY)
+            }
+            StampAction::Raise { .. } => Some(STAMP_INTERVAL),
+            StampAction::Read => None,
+        });
+        Ok(of_copies.chain(of_stamps).min())
     }
 }
 
@@ -306,6 +329,7 @@ pub(crate) fn found_volume(volume: EngineVolume, project: ProjectName) -> FoundV
         has_driver: volume.has_driver,
         sent_to: None,
         mark: None,
+        stamp: None,
     }
 }
 
@@ -320,16 +344,25 @@ fn bounded_identity(mut text: String) -> VolumeIdentity {
 }
 
 /// The target of a move whose outcome the state may lack.
-fn unknown_move(state: &State, volume: &EngineVolume) -> Option<HandoverTarget> {
+fn unknown_move(state: &State, node: &NodeName, volume: &EngineVolume) -> Option<HandoverTarget> {
     let handover = volume.handover.as_ref()?;
-    // The state has the outcome of each move that it has ordered since its last recovery.
-    let is_known =
+    let (id, copy) =
+        CopyId::parse(&VolumeId { name: volume.name.clone(), is_process: volume.process }, node);
+    let record = state.volumes().get(&id).and_then(|volume| volume.copies.get(&copy));
+    let is_later =
+        record.is_some_and(|known| handover.number > known.last_move.unwrap_or_default());
+    // Unless the servers were reverted, the state has the outcome of each move that it has ordered
+    // since its last recovery.
+    let is_own =
         handover.cluster_id == state.cluster_id() && handover.recovery == state.recovery_number();
-    if is_known {
+    if is_own && !is_later {
         return None;
     }
-    let node = handover.target_node.parse().ok()?;
-    Some(HandoverTarget { node, identity: bounded_identity(handover.target_identity.clone()) })
+    Some(HandoverTarget {
+        node: handover.target_node.parse().ok()?,
+        identity: bounded_identity(handover.target_identity.clone()),
+        later_move: (is_later && state.has(Rule::DataStamps)).then_some(handover.number),
+    })
 }
 
 /// The volumes of a node that are the cluster's: it has made them, or a job names them.
@@ -373,11 +406,17 @@ fn recorded(state: &State, node: &NodeName, volumes: Vec<EngineVolume>) -> Vec<F
         let project = project.or_else(|| claim.map(|claim| claim.owner.clone()));
         let project =
             project.or_else(|| named.get(id.name.as_str()).map(|project| (*project).clone()));
-        let sent_to = unknown_move(state, &volume);
+        let sent_to = unknown_move(state, node, &volume);
+        let stamp = unpack(&volume.stamp).ok();
         let copy = CopyId { node: node.clone(), number };
         let marks = volume.marks.as_ref();
         let mark = marks.and_then(|marks| state.compare_marks(&id, &copy, &marks.times));
-        Some(FoundVolume { sent_to, mark, ..found_volume(volume, project.unwrap_or_default()) })
+        Some(FoundVolume {
+            sent_to,
+            mark,
+            stamp,
+            ..found_volume(volume, project.unwrap_or_default())
+        })
     });
     each.collect()
 }
@@ -428,7 +467,7 @@ mod tests {
             let handover =
                 VolumeHandover { target_node, cluster_id, recovery, ..Default::default() };
             let volume = EngineVolume { handover: Some(handover), ..EngineVolume::default() };
-            unknown_move(&state, &volume).is_some()
+            unknown_move(&state, &"n1".parse().unwrap(), &volume).is_some()
         };
         assert!(!is_unknown(9, 0), "a move that has failed must not block its volume");
         assert!(is_unknown(8, 0) && is_unknown(9, 1));

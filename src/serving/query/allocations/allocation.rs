@@ -297,7 +297,8 @@ pub fn row(state: &State, alloc: &Allocation, redactor: &ReportRedactor) -> Allo
         gave_up: alloc.gave_up,
         moving: alloc.moving.as_ref().map(|to| to.reason.sentence()),
         checks,
-        container_id: ordered_tasks(state, alloc).find_map(|(_, task)| task.container_id.clone()),
+        container_id: ordered_tasks(state, alloc)
+            .find_map(|(_, task)| task.container_id.as_deref().map(str::to_owned)),
         ports,
         address: state.node(&alloc.node).map(|node| node.address.clone()),
         network_address: alloc.grant.address.map(|address| address.to_string()),
@@ -408,7 +409,7 @@ fn task_row(name: &str, task: &TaskState) -> TaskRow {
     TaskRow {
         task: name.to_owned(),
         state: task.phase.into(),
-        container_id: task.container_id.clone(),
+        container_id: task.container_id.as_deref().map(str::to_owned),
         started_at: task.started_at.map(Into::into),
         finished_at: task.finished_at.map(Into::into),
         exit_code: task.exit_code,

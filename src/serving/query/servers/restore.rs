@@ -64,7 +64,10 @@ fn version_warnings(before: &State, after: &State) -> Vec<String> {
     let mut volumes = Vec::new();
     for (id, saved) in after.jobs().filter(|(_, job)| !job.purged) {
         let Some(job) = before.job(id).filter(|job| !job.purged) else {
-            returned.push(id);
+            // An empty cluster gets all jobs, as its operator expects.
+            if before.jobs().next().is_some() {
+                returned.push(id);
+            }
             continue;
         };
         let images = |job: &Job| job.pushed_of(job.current().version);
@@ -77,7 +80,8 @@ fn version_warnings(before: &State, after: &State) -> Vec<String> {
             volumes.extend(emptied.map(|data| format!("job {id}: {data}")));
         }
         let names = |job: &Job| BTreeSet::from_iter(job.spec().named_volumes().map(str::to_owned));
-        let (now, then) = (names(job), names(saved));
+        let now = names(job);
+        let then = names(saved);
         if now != then {
             let list =
                 |all: &BTreeSet<String>| first_names(all.iter()).unwrap_or("none".to_owned());
@@ -88,10 +92,7 @@ fn version_warnings(before: &State, after: &State) -> Vec<String> {
             ));
         }
     }
-    let jobs = [
-        sentence("changes jobs", changed.iter()),
-        sentence("adds jobs", returned.iter().filter(|_| before.jobs().next().is_some())),
-    ];
+    let jobs = [sentence("changes jobs", changed.iter()), sentence("adds jobs", returned.iter())];
     jobs.into_iter().flatten().chain(volumes).collect()
 }
 

@@ -54,12 +54,13 @@ fn a_drain_waits_for_the_survey_and_names_the_files_that_can_not_move() {
 }
 
 #[test]
-fn a_plain_drain_warns_before_it_begins() {
+fn a_drain_that_moves_no_volumes_warns_while_no_agent_has_reported_data() {
     for (more, words) in [
         ("", "db loses the files at /d"),
         ("legacy_environment: compose", "db starts on another node with empty anonymous volumes"),
     ] {
-        let (cluster, _) = running(more);
+        let (mut cluster, _) = running(more);
+        cluster.apply(Command::DrainNode { node: n0(), deadline: None });
         let warnings = drain_warnings(&cluster.state, cluster.state.node(&n0()).unwrap());
         assert!(warnings.len() == 1 && warnings[0].starts_with(words), "{warnings:?}");
     }

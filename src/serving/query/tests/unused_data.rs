@@ -130,6 +130,7 @@ impl Cluster {
             has_driver: false,
             sent_to: None,
             mark: None,
+            stamp: None,
         };
         self.apply(VolumeChange::Restored { node: node.parse().unwrap(), volume }.into());
     }

@@ -48,6 +48,7 @@ pub fn record(
             .as_ref()
             .filter(|last| visible(&last.job))
             .map(|last| format!("{}.{}", last.job, last.index)),
+        stamped_at: known.stamped_at().map(Time),
         last_mounted_at: known.last_write.as_ref().map(|last| Time(last.at)),
         last_backup_at: known.backup.as_ref().map(|last| Time(last.at)),
         warning: if let Some(one) = recovery_of(state, id, copy) {
@@ -127,7 +128,12 @@ fn unmounted(state: &State, id: &VolumeId, copy: &CopyId) -> Option<String> {
     let node = &copy.node;
     let is_replaced = state.copy_status(volume, copy) == CopyCondition::Replaced;
     if is_replaced && volume.copies.get(copy)?.is_rolled_back() {
-        return Some(rolled_back_text(&name, node, &volume.project));
+        return Some(rolled_back_text(
+            &name,
+            node,
+            &volume.project,
+            volume.copies.get(copy)?.stamp_gap(),
+        ));
     }
     let mut text = format!(
         "the disk of volume {name} may not be mounted on {node}, or an old one is mounted over it; \

@@ -50,7 +50,7 @@ fn a_database_in_an_anonymous_volume_waits_for_its_agent() {
 
 #[test]
 #[ignore = "scripts/test --slow volume-faults"]
-fn an_undo_leaves_a_database_on_its_restored_volume() {
+fn a_rollback_leaves_a_database_on_its_restored_volume() {
     let site = DatabaseSite::start(&[]);
     site.start_job("db", "rows");
     site.shell.run("orch volume save rows file; orch volume restore fixed file --node n1").ok();
@@ -58,7 +58,7 @@ fn an_undo_leaves_a_database_on_its_restored_volume() {
     site.shell.run("orch run db.yaml").ok();
     site.has_rows("db", "n1", 1000);
     site.insert("db");
-    site.shell.run("orch release undo --yes").code(4).says(&["orch volume use rows --node n1"]);
+    site.shell.run("orch rollback db --yes").code(4).says(&["orch volume use rows --node n1"]);
     site.has_rows("db", "n1", 2000);
 }
 

@@ -100,7 +100,7 @@ fn a_mount_sets_its_writers_and_the_rest_is_refused() {
     }
     for (source, keys, remedy) in [
         ("b", "{ writers: exclusiv }", "use one, many or exclusive"),
-        ("a", "{ writer: exclusive }", "the only valid key is writers"),
+        ("a", "{ writer: exclusive }", "use writers or disposable"),
         ("a", "{ disposable: true }", "set it for the volume"),
         ("a", "5", "use a map"),
         ("nfs", "{ writers: many }", "without a driver only"),

@@ -125,7 +125,11 @@ fn a_further_replica_takes_no_copy_that_an_unknown_move_has_sent() {
     for keys in ["", "per_replica: true"] {
         let mut site = Site::new();
         site.make(&on("n0"));
-        let target = HandoverTarget { node: on("n3").node, identity: VolumeIdentity::moved(7) };
+        let target = HandoverTarget {
+            later_move: None,
+            node: on("n3").node,
+            identity: VolumeIdentity::moved(7),
+        };
         site.sent.insert(on("n0"), target);
         site.settle();
         assert_eq!(site.run(near("n0", "queue", keys, "replicas: 3")).len(), 3);

@@ -23,7 +23,7 @@ fn restored(old: &Site, to: &str) -> Site {
     site.cluster.silent.clone_from(&old.cluster.silent);
     let identity = VolumeIdentity::moved(7);
     site.disks.insert(on(to), identity.clone());
-    site.sent.insert(on("n0"), HandoverTarget { node: on(to).node, identity });
+    site.sent.insert(on("n0"), HandoverTarget { later_move: None, node: on(to).node, identity });
     site
 }
 

@@ -62,7 +62,7 @@ fn one_reset_accepts_a_rolled_back_copy_or_another_in_its_place() {
             record(&site).is_rolled_back(),
             "{text}"
         );
-        assert_ne!(text.contains("without its data"), record(&site).is_rolled_back(), "{text}");
+        assert_ne!(text.contains("orch volume recover"), record(&site).is_rolled_back(), "{text}");
         reset(&mut site);
         list_marks(&mut site, &[3]);
         assert!(!record(&site).is_gone());

@@ -60,6 +60,7 @@ impl ApplyContext<'_> {
         table.recall_history(&id, &copy, &mut record);
         *table.add_copy(&id, project, &copy) = record;
         table.changed = self.stamp.index;
+        self.number_move(&id, &copy);
     }
 
     /// Records that these replicas of a job have their anonymous volumes and their home on a node.

@@ -8,7 +8,9 @@
 mod change;
 mod current;
 mod members;
+mod older;
 mod scope;
 
 pub use self::change::CopyChoice;
 pub use self::members::CopyChoiceError;
+pub use self::older::OlderVolume;

@@ -5,7 +5,6 @@
 
 use std::path::Path;
 
-use super::table::CopyId;
 use crate::model::jobs::job::{JobKind, JobSpec};
 use crate::model::name::JobId;
 use crate::model::time::Timestamp;
@@ -13,6 +12,7 @@ use crate::model::volumes::volume::VolumeId;
 use crate::model::volumes::writers::WriteMount;
 use crate::state::format::Rule;
 use crate::state::machine::cost;
+use crate::state::volumes::table::CopyId;
 use crate::state::{ApplyContext, State};
 
 /// Both sides of such a change.
@@ -66,7 +66,10 @@ impl State {
             return None;
         }
         let left = self.left_mounts(spec);
-        let stored = self.job(&spec.id()).filter(|_| !left.is_empty())?.spec();
+        if left.is_empty() {
+            return None;
+        }
+        let stored = self.job(&spec.id())?.spec();
         let mut added = self.mounts_for_writing(spec);
         added.retain(|new| self.mounts_of(stored, &new.directory.volume).is_empty());
         let mut pairs = left.iter().flat_map(|old| added.iter().map(move |new| (old, new)));

@@ -1,38 +1,19 @@
 //! The node on which a replica of a service has data outside of named volumes, as its agent reports.
 //!
 //! The replica runs only there, until that node is removed, a move takes the data along, or the job
-//! no longer needs those mounts.
+//! no longer needs those mounts. `anonymous` has the nodes and purges of all anonymous volumes of
+//! Compose services, with or without data.
 
-use std::collections::BTreeSet;
+mod anonymous;
+
 use std::sync::Arc;
-
-use serde::{Deserialize, Serialize};
 
 use crate::model::jobs::allocation::{Allocation, Desired};
 use crate::model::jobs::job::JobSpec;
-use crate::model::name::{JobId, NodeName, TaskName};
-use crate::model::volumes::data::DataMount;
+use crate::model::name::{JobId, NodeName};
+use crate::model::volumes::data::{DataHome, DataMount};
 use crate::state::machine::cost;
 use crate::state::{ApplyContext, Job, State};
-
-/// The host paths and anonymous volumes with the data of a replica.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DataHome {
-    pub node: NodeName,
-    mounts: BTreeSet<(TaskName, DataMount)>,
-}
-
-impl DataHome {
-    /// Those that a version needs. A renamed task may still have the same host path.
-    pub fn mounts<'h>(&'h self, spec: &'h JobSpec) -> impl Iterator<Item = &'h DataMount> {
-        let needed = self.mounts.iter().filter(|(name, mount)| {
-            let is_of_host = matches!(mount, DataMount::HostPath(_));
-            let mut tasks = spec.tasks.iter().filter(|task| is_of_host || task.name == *name);
-            tasks.any(|task| task.keeps_data(mount))
-        });
-        needed.map(|(_, mount)| mount)
-    }
-}
 
 impl Job {
     /// Whether data may decide where its replicas run.

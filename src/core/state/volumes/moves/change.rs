@@ -215,6 +215,10 @@ impl ApplyContext<'_> {
                     return Err(CHANGED.to_owned());
                 }
                 self.reserve_targets(&mut one, sources)?;
+                for named in &one.members.volumes {
+                    let (id, copy) = CopyId::parse(named, &one.order.from);
+                    self.number_move(&id, &copy);
+                }
                 one.epoch += 1;
                 self.state.volumes.put_move(one);
             }
@@ -242,6 +246,10 @@ impl ApplyContext<'_> {
                         let (id, copy) = CopyId::parse(named, &one.order.to);
                         self.replace_mark(&id, &copy, Some(ListedMark::Newest(*at)));
                     }
+                }
+                for moved in &one.copies {
+                    let (id, copy) = CopyId::parse(&moved.target, &one.order.to);
+                    self.begin_branch(&id, &copy);
                 }
                 self.record_switch(&one);
                 one.progress = *progress;

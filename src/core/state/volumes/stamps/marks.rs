@@ -3,17 +3,18 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::binding::{CopyCondition, VolumeWait};
-use super::change::FoundVolume;
-use super::table::{CopyId, CopyStatus, VolumeCopy};
 use crate::model::jobs::allocation::{Allocation, Grant};
 use crate::model::name::{NodeName, ProjectName};
 use crate::model::volumes::volume::{CopyMark, VolumeId};
+use crate::state::format::Rule;
+use crate::state::volumes::binding::{CopyCondition, VolumeWait};
+use crate::state::volumes::change::FoundVolume;
+use crate::state::volumes::table::{CopyId, CopyStatus, VolumeCopy};
 use crate::state::{ApplyContext, State};
 
 /// The last mark that was reported of a copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct ReportedMark {
+pub(in crate::volumes) struct ReportedMark {
     agent_id: u64,
     at: u64,
     /// Its node's last listing lacked it, so that the copy counts as replaced.
@@ -32,10 +33,14 @@ pub enum ListedMark {
 impl VolumeCopy {
     /// Whether its node has an older state of it than it has once reported.
     pub fn is_rolled_back(&self) -> bool {
+        self.lacks_mark() || self.stamp_gap().is_some()
+    }
+
+    fn lacks_mark(&self) -> bool {
         self.mark.is_some_and(|mark| mark.is_missing)
     }
 
-    pub(super) fn record_mark(&mut self, agent_id: u64, listed: &FoundVolume) {
+    pub(in crate::volumes) fn record_mark(&mut self, agent_id: u64, listed: &FoundVolume) {
         let is_same = !self.identity.differs_from(&listed.identity);
         let is_kept = self.status != CopyStatus::New && !self.is_disposable;
         self.mark = match listed.mark {
@@ -53,7 +58,7 @@ impl VolumeCopy {
 
 impl State {
     /// Why the replicas of a copy wait that is gone.
-    pub(super) fn gone_wait(
+    pub(in crate::volumes) fn gone_wait(
         &self,
         id: &VolumeId,
         copy: &CopyId,
@@ -65,13 +70,18 @@ impl State {
         let project = project.clone();
         let node = copy.node.clone();
         if status == CopyCondition::Replaced && known.is_some_and(VolumeCopy::is_rolled_back) {
-            return VolumeWait::RolledBack { volume, project, node };
+            let gap = known.and_then(VolumeCopy::stamp_gap);
+            return VolumeWait::RolledBack { volume, project, node, gap };
         }
         VolumeWait::Missing { volume, project, node, status }
     }
 
     /// The mark that the agent of a copy has to have.
-    pub(super) fn expected_mark(&self, node: &NodeName, copy: &VolumeCopy) -> Option<CopyMark> {
+    pub(in crate::volumes) fn expected_mark(
+        &self,
+        node: &NodeName,
+        copy: &VolumeCopy,
+    ) -> Option<CopyMark> {
         let mark = copy.mark?;
         let is_own = self.node(node).is_some_and(|node| node.agent_id == mark.agent_id);
         Some(CopyMark { at: mark.at, is_own })
@@ -82,14 +92,14 @@ impl State {
         if let Some(known) = self.volumes.get(id).and_then(|volume| volume.copies.get(copy))
             && let Some(mark) = self.expected_mark(&copy.node, known)
             // Newer marks of a task that still runs must not end the wait.
-            && (mark.is_missing_from(marks) || (known.is_rolled_back() && !marks.contains(&mark.at)))
+            && (mark.is_missing_from(marks) || (known.lacks_mark() && !marks.contains(&mark.at)))
         {
             return Some(ListedMark::RolledBack);
         }
         marks.last().copied().map(ListedMark::Newest)
     }
 
-    /// The grant of an allocation with the newest marks, since its tasks start before a listing.
+    /// The grant of an allocation with the newest marks and stamps, since its tasks start before a listing.
     pub(crate) fn marked_grant(&self, alloc: &Allocation) -> Grant {
         let mut grant = alloc.grant.clone();
         if !grant.volumes.is_empty() {
@@ -98,6 +108,10 @@ impl State {
                 let id = CopyId { node: alloc.node.clone(), number: one.number };
                 let copy = self.volumes.get(&one.id).and_then(|volume| volume.copies.get(&id));
                 one.mark = copy.and_then(|copy| self.expected_mark(&alloc.node, copy));
+                one.stamp = copy.and_then(VolumeCopy::expected_stamp);
+                if one.expected.is_some() && self.has(Rule::DataStamps) {
+                    one.last_move = copy.map(|copy| copy.last_move.unwrap_or_default());
+                }
             }
             grant.volumes = volumes.into();
         }
@@ -107,7 +121,12 @@ impl State {
 
 impl ApplyContext<'_> {
     /// Gives a copy the mark of the contents that it has just got, in place of any earlier one.
-    pub(super) fn replace_mark(&mut self, id: &VolumeId, copy: &CopyId, mark: Option<ListedMark>) {
+    pub(in crate::volumes) fn replace_mark(
+        &mut self,
+        id: &VolumeId,
+        copy: &CopyId,
+        mark: Option<ListedMark>,
+    ) {
         let agent_id = self.state.node(&copy.node).map(|node| node.agent_id);
         let Some(known) = self.state.volumes.copy_mut(id, copy) else { return };
         known.mark = match (agent_id, mark) {

@@ -21,7 +21,7 @@ fn taken_over() -> Bench {
 }
 
 fn container(bench: &Bench) -> Option<String> {
-    bench.report(1).tasks.values().next().unwrap().container_id.clone()
+    bench.report(1).tasks.values().next().unwrap().container_id.as_deref().map(str::to_owned)
 }
 
 #[test]

@@ -238,6 +238,7 @@ fn describe(volume: &Value, owner: &TaskOwner, is_dated: bool) -> Option<EngineV
         replaced_path: String::new(),
         unchecked: false,
         marks: None,
+        stamp: Default::default(),
     })
 }
 

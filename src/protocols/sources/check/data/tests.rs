@@ -177,6 +177,7 @@ fn a_renamed_folder_waits_for_a_confirmation_before_it_starts_on_an_empty_volume
         has_driver: false,
         sent_to: None,
         mark: None,
+        stamp: None,
     };
     trial.apply(VolumeChange::Restored { node: "n0".parse().unwrap(), volume }.into()).unwrap();
     let renamed = [

@@ -296,6 +296,7 @@ fn a_replica_follows_its_recovered_anonymous_volume() {
             has_driver: false,
             sent_to: None,
             mark: None,
+            stamp: None,
         };
         let result = OperationResult { found: Some(found), ..Default::default() };
         assert!(site.advance(OperationStep::Written(0, result.into())));

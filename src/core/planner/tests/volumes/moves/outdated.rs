@@ -49,7 +49,11 @@ fn destination(site: &mut Site) -> String {
 }
 
 fn report_move(site: &mut Site, from: &str, to: &str) {
-    let target = HandoverTarget { node: on(to).node, identity: site.disks[&on(to)].clone() };
+    let target = HandoverTarget {
+        later_move: None,
+        node: on(to).node,
+        identity: site.disks[&on(to)].clone(),
+    };
     site.sent.insert(on(from), target);
 }
 

@@ -435,9 +435,10 @@ fn the_snapshots_of_a_returned_copy_do_not_replace_those_of_the_lost_one() {
     assert!(warning.unwrap().contains("is lost; recover that: orch volume recover"));
     let items = [("data", site.disks[&on("n0")].id().unwrap())];
     let first = saved("first", Timestamp(1), &items);
-    let own = BackupSnapshot { host: "n1".into(), ..saved("own", Timestamp(2), &items) };
-    let shared = saved("shared", Timestamp(3), &items);
-    let unused = BackupSnapshot { is_unused: true, ..saved("x", Timestamp(4), &[("data", "x")]) };
+    let later = |seconds| site.cluster.now + Millis::from_secs(seconds);
+    let own = BackupSnapshot { host: "n1".into(), ..saved("own", later(2), &items) };
+    let shared = saved("shared", later(3), &items);
+    let unused = BackupSnapshot { is_unused: true, ..saved("x", later(4), &[("data", "x")]) };
     let left = BackupSnapshot { is_unused: true, ..own.clone() };
     for (snapshots, words) in [
         (vec![unused, shared.clone(), own, first.clone()], "own to"),

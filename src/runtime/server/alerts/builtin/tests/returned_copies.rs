@@ -18,6 +18,7 @@ fn found(node: &str) -> FoundVolume {
         has_driver: false,
         sent_to: None,
         mark: None,
+        stamp: None,
     }
 }
 

@@ -1,0 +1,75 @@
+//! A job does not start on a disk that has gone back in time, nor on an old copy after the servers
+//! have.
+
+use crate::support::Cluster;
+use crate::support::shell::Shell;
+
+const JOB: &str = "{ job: db, replicas: 1, command: [sleep, '999'], shutdown_delay: 0s, \
+                   update: { min_healthy: 0s }, volumes: ['rows:d'] }";
+
+fn start() -> (Cluster, Shell) {
+    let mut cluster = Cluster::secure(1);
+    cluster.agent("n1", &["--runtime", "process"]);
+    let shell = Shell::admin(&cluster);
+    shell.write("db.yaml", JOB);
+    shell.run("orch run db.yaml; orch exec db -- touch d/a").ok();
+    (cluster, shell)
+}
+
+fn has_rows(shell: &Shell, rows: &str) {
+    shell.wait(&format!("orch exec db -- ls d | xargs | grep -x '{rows}'"));
+}
+
+/// The name and value of the stamp on a directory.
+fn stamp_of(directory: &std::path::Path) -> Option<(Vec<u8>, Vec<u8>)> {
+    let mut names = [0; 1024];
+    let length = rustix::fs::listxattr(directory, &mut names[..]).unwrap();
+    let mut names = names[..length].split(|byte| *byte == 0);
+    let name = names.find(|name| name.starts_with(b"user.orch."))?;
+    let mut value = [0; 1024];
+    let length = rustix::fs::getxattr(directory, name, &mut value[..]).unwrap();
+    Some((name.to_vec(), value[..length].to_vec()))
+}
+
+#[test]
+fn a_job_waits_for_a_reset_if_only_the_disk_of_its_volume_was_reverted() {
+    let (cluster, shell) = start();
+    let volume = cluster.member("n1").data_dir.join("volumes/rows");
+    let stamped_at = "orch volume status rows -o json | jq -e '.[0].record.stamped_at'";
+    shell.wait(stamped_at);
+    let (name, value) = stamp_of(&volume).unwrap();
+    // The start makes the stamp rise, so that the record can't be behind what was read.
+    let before = shell.run(&format!("orch restart db >&2; {stamped_at}")).ok().stdout;
+    shell.run("orch exec db -- touch d/b; orch stop db --wait").ok();
+    shell.wait(&format!("[ \"$({stamped_at})\" != '{}' ]", before.trim()));
+    rustix::fs::setxattr(&volume, &name[..], &value, rustix::fs::XattrFlags::REPLACE).unwrap();
+    std::fs::remove_file(volume.join("b")).unwrap();
+
+    shell.run("orch start db --detach").ok();
+    shell.wait("orch volume status rows | grep 'on n1: replaced'");
+    let status = shell.run("orch status db").ok();
+    status.says(&["has the data of", "last had that of", "orch volume reset rows --node n1"]);
+    shell.run("! orch exec db -- true; orch volume reset rows").ok();
+    has_rows(&shell, "a");
+    shell.run("orch restart db").ok();
+}
+
+#[test]
+fn reverted_servers_start_no_job_on_the_copy_that_a_move_has_left() {
+    let (mut cluster, shell) = start();
+    cluster.agent("n2", &["--runtime", "process"]);
+    let server = cluster.member("s1").data_dir.display().to_string();
+    cluster.stop("s1");
+    shell.run(&format!("cp -a {server} saved")).ok();
+    cluster.start_member("s1");
+    shell.wait("orch volume move rows --to n2");
+    shell.wait("orch exec db -- touch d/b");
+
+    cluster.stop("s1");
+    shell.run(&format!("rm -r {server}; cp -a saved {server}")).ok();
+    cluster.start_member("s1");
+    shell.wait("orch status db | grep 'orch volume use rows'");
+    shell.wait("orch volume status rows | grep 'on n2: present'");
+    shell.run("! orch exec db -- true; orch volume use rows --node n2 --yes").ok();
+    has_rows(&shell, "a b");
+}
