@@ -13,6 +13,7 @@ use crate::agent::converge::Alloc;
 use crate::agent::tasks::launch_spec::{TaskKey, TaskOwner};
 use crate::agent::tasks::runtime::{Runtime, RuntimeError};
 use crate::agent::volumes::check::{MountEntry, mounts_in};
+use crate::agent::volumes::stamps;
 use crate::agent::volumes::store::blocking;
 use crate::model::jobs::job::TaskSpec;
 
@@ -47,13 +48,17 @@ impl TaskHook for MountWatch {
 pub(super) struct TaskVolumes {
     owner: TaskOwner,
     names: Vec<String>,
+    /// Those that it writes to.
+    written: Vec<String>,
 }
 
 impl TaskVolumes {
-    /// Records their disks, before the task's end is reported and an operator may unmount them.
+    /// Records their disks and raises their stamps, before the task's end is reported and an operator
+    /// may unmount or copy them.
     pub(super) async fn record_end(&self, runtime: &dyn Runtime) {
         let all = join_all(self.names.iter().map(|name| record(runtime, &self.owner, name)));
-        if tokio::time::timeout(END_TIMEOUT, all).await.is_err() {
+        let stamped = join_all(self.written.iter().map(|name| stamps::record_end(runtime, name)));
+        if tokio::time::timeout(END_TIMEOUT, futures::future::join(all, stamped)).await.is_err() {
             tracing::warn!(volumes = ?self.names, "can't record the disks of volumes in time");
         }
     }
@@ -67,7 +72,10 @@ impl EventLoop {
         let spec = tasks.iter().find(|spec| spec.name == key.task)?;
         let volumes = spec.volumes.iter().filter_map(|mount| spec.volume_of(mount, None));
         let owner = self.owner.borrow().clone()?;
-        Some(TaskVolumes { owner, names: volumes.map(|volume| volume.name).collect() })
+        let writable = spec.volumes.iter().filter(|mount| !mount.read_only);
+        let written =
+            writable.filter_map(|mount| Some(spec.volume_of(mount, None)?.name)).collect();
+        Some(TaskVolumes { owner, names: volumes.map(|volume| volume.name).collect(), written })
     }
 
     /// Reads the mounts, if a task's volumes are watched.

@@ -183,6 +183,9 @@ pub(crate) async fn record_start(
             warning = recorded.await.or(warning);
         }
         records.record_start(&volume, !mount.read_only).await;
+        if !mount.read_only {
+            super::stamps::record_start(runtime, &volume.name).await;
+        }
     }
     warning
 }
