@@ -14,7 +14,7 @@ use crate::common::output::{Output, warn};
 use crate::model::name::NodeName;
 use crate::model::time::Millis;
 use crate::view::nodes::node::{DrainLeft, DrainRequest, DrainRow, NodeRow, NodeStatus};
-use crate::view::volumes::moves::{DrainVolume, PlanDrain};
+use crate::view::volumes::moves::DrainVolume;
 use crate::volumes::moves::describe_plan;
 
 /// Maximum number of replicas listed. Internal.
@@ -78,7 +78,7 @@ pub(crate) async fn dry_run(
     context: &Context,
 ) -> Result<(), Failure> {
     let call = ApiCall::get(["nodes", node.as_str(), "drain"])
-        .query(&PlanDrain { move_volumes: Some(move_volumes) });
+        .parameter("move_volumes", &move_volumes.to_string());
     let volumes: Vec<DrainVolume> = context.client.json(call.hint(HINT).without_timeout()).await?;
     volumes
         .iter()

@@ -54,6 +54,7 @@ pub(crate) fn parse(parts: &Parts, known: &[String]) -> Result<(Exec, ExecReplic
             "stdin" => exec.stdin = value.parse().map_err(|_| wrong())?,
             "columns" => exec.columns = Some(value.parse().map_err(|_| wrong())?),
             "rows" => exec.rows = Some(value.parse().map_err(|_| wrong())?),
+            "write" => replica.write = value.parse().map_err(|_| wrong())?,
             "index" => replica.index = Some(value.parse().map_err(|_| wrong())?),
             _ if value.is_empty() || value.contains('\0') => return Err(wrong()),
             "env" if value.find('=').is_some_and(|at| at > 0) => exec.env.push(value),
