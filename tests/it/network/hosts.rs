@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::process::Command;
 
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
 use crate::support::{
-    LONG, Namespace, Output, Process, SHORT, kill_processes_under, name_server, wait_until,
+    LONG, Namespace, Output, Process, SHORT, kill_processes_under, name_server, processes_with,
+    wait_until,
 };
 
 /// Where the name server of the outside world is.
@@ -190,8 +191,16 @@ fn every_host_knows_the_services_also_while_it_is_cut_off() {
     hosts.n2.ip(&["link", "set", "wire", "down"]);
     assert_eq!(hosts.dig("n2", &["web.default.orch"]).len(), 2);
     hosts.processes.pop().unwrap().kill();
-    let silent = hosts.dig("n2", &["web.default.orch"]);
-    assert!(!silent.contains(N1), "who answers? {silent:?}");
+    hosts.wait_for_answer("n2", &["web.default.orch"], &[N1, N2]);
+    // Without the stand-in, only the copy on disk can give the next agent its answers.
+    let data = hosts.directory.path().join("n2").display().to_string();
+    for id in processes_with(&["orch", "stand-in", &data]) {
+        kill_process(Pid::from_raw(id.try_into().unwrap()).unwrap(), Signal::KILL).unwrap();
+    }
+    wait_until("nobody to answer", SHORT, || match hosts.dig("n2", &["web.default.orch"]) {
+        answer if answer.contains(N1) => Err(format!("{answer:?}")),
+        _ => Ok(()),
+    });
     hosts.agent("n2", N2, &[]);
     hosts.wait_for_answer("n2", &["web.default.orch"], &[N1, N2]);
 

@@ -117,7 +117,7 @@ fn requests(authority: &str, host: &str) -> Vec<(&'static str, &'static str, Val
         ("PUT /v1/rule-files/{name}", "own", json!("groups: []"), "file=own"),
         ("POST /v1/policies", "", json!(policy), "policies.shop/base.rules={\"labels\":[\"team\"]"),
         ("POST /v1/nodes/{name}/eligibility", "n1", json!({ "eligible": false }), "eligible=false node=n1"),
-        ("POST /v1/nodes/{name}/drain", "n1", json!({ "deadline": "5m" }), "deadline=5m node=n1"),
+        ("POST /v1/nodes/{name}/drain", "n1", json!({ "deadline": "5m" }), "deadline=5m move_volumes=true node=n1"),
         ("POST /v1/rebalance", "", json!({ "dry_run": true }), "dry_run=true"),
         ("POST /v1/servers/transfer", "", json!({ "to": "s1" }), "to=s1"),
         ("POST /v1/servers/self/program/start", "", json!({ "sha256": "00" }), "sha256=00"),
