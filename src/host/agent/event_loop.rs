@@ -111,8 +111,8 @@ async fn run_agent(
     let store = Arc::new(AgentStore::open(&config.data_dir)?);
     let data_dir = config.data_dir.clone();
     crate::backups::remove_leftovers(&data_dir);
-    let mut identity = store.identity(|| clock.random())?;
-    identity.renamed = recovery::restore_node_name(&mut config, &identity);
+    let identity = store.identity(|| clock.random())?;
+    recovery::restore_node_name(&mut config, &identity);
     let known = recovery::load_allocs(&store)?;
     let offered = runtimes.offered();
     let time = LocalTime::new(clock.clone());

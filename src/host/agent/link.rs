@@ -1,5 +1,5 @@
 //! The agent stream to the leader: orders in, heartbeats and reports out. When it breaks, the agent
-//! looks for the leader among all servers it knows; tasks are not affected.
+//! looks for the leader among all servers it knows; tasks are not affected, except on a clone.
 //!
 //! The folder also has its cache of assignments, the outbox of reports, and the drain at a stop.
 //! May use `host`, `logs`, `images`, `volumes`, `converge`, `networks` and `facts`.
@@ -46,8 +46,8 @@ use crate::net::{DialError, MemberClient, SharedNet};
 use crate::rpc;
 use crate::rpc::v1::agents_client::AgentsClient;
 use crate::rpc::v1::{
-    AllocUsage, FromAgent, Goodbye, Heartbeat, Hello, ImagesFetched, NodeStats, OpenSession,
-    Orders, Reports, StopOrder, Sync, ToAgent, Welcome, from_agent, to_agent,
+    AllocUsage, CloneVerdict, FromAgent, Goodbye, Heartbeat, Hello, ImagesFetched, NodeStats,
+    OpenSession, Orders, Reports, StopOrder, Sync, ToAgent, Welcome, from_agent, to_agent,
 };
 
 /// Timeout for connecting to a server.
@@ -131,6 +131,8 @@ pub(super) enum StreamEnd {
     Broken(String),
     /// The server refuses this agent until an operator acts; why.
     Refused(String),
+    /// The same, since another host is this node.
+    Cloned(CloneVerdict, String),
     /// The node's properties have changed: reconnect at once to report them.
     SpecChanged,
     /// The agent has sent its goodbye.
@@ -139,8 +141,11 @@ pub(super) enum StreamEnd {
 
 impl From<Status> for StreamEnd {
     fn from(status: Status) -> Self {
-        let hint = status.metadata().get(LEADER_KEY).and_then(|value| value.to_str().ok());
-        match hint {
+        let metadata = |key: &str| status.metadata().get(key).and_then(|value| value.to_str().ok());
+        if let Some(verdict) = metadata(rpc::CLONE_VERDICT).and_then(CloneVerdict::from_str_name) {
+            return Self::Cloned(verdict, status.message().to_owned());
+        }
+        match metadata(LEADER_KEY) {
             Some(leader) if status.code() == Code::FailedPrecondition && !leader.is_empty() => {
                 Self::Leader(leader.to_owned())
             }
@@ -167,6 +172,8 @@ pub(super) struct LeaderLink {
     identity: AgentIdentity,
     /// The identity is not saved in the data directory yet.
     identity_unsaved: bool,
+    /// Not saved, so that a restart of the agent asks for a new one.
+    verdict: CloneVerdict,
     /// The configured servers, which are always tried, whatever other servers say.
     configured: Vec<String>,
     spec: watch::Receiver<NodeSpec>,
@@ -220,6 +227,7 @@ impl LeaderLink {
             store,
             identity,
             identity_unsaved: false,
+            verdict: CloneVerdict::None,
             configured: config.servers.clone(),
             spec,
             events,
@@ -289,7 +297,7 @@ impl LeaderLink {
             };
             self.outbox.requeue();
             tokio::select! {
-                () = self.notify_disconnected() => {}
+                () = self.notify_disconnected(&end) => {}
                 () = down.cancelled() => return,
             }
             if began.elapsed() > BACKOFF_RESET_AFTER {
@@ -303,8 +311,14 @@ impl LeaderLink {
                     hints += 1;
                     next = Some(leader);
                 }
-                StreamEnd::Leader(_) | StreamEnd::Broken(_) | StreamEnd::Refused(_) => {
+                StreamEnd::Leader(_)
+                | StreamEnd::Broken(_)
+                | StreamEnd::Refused(_)
+                | StreamEnd::Cloned(..) => {
                     match &end {
+                        StreamEnd::Cloned(_, why) if throttle.should_log(&address, why) => {
+                            tracing::error!("this agent is refused, and stops its tasks: {why}");
+                        }
                         StreamEnd::Broken(why) if throttle.should_log(&address, why) => {
                             tracing::info!(server = address, why, "not connected to this server");
                         }
@@ -336,8 +350,19 @@ impl LeaderLink {
     }
 
     /// Reports the loss of the agent stream to the event loop.
-    async fn notify_disconnected(&mut self) {
-        let Some(last_contact) = self.last_contact.take() else { return };
+    async fn notify_disconnected(&mut self, end: &StreamEnd) {
+        if let Some(last_contact) = self.last_contact.take() {
+            let silent_for =
+                Millis(u64::try_from(last_contact.elapsed().as_millis()).unwrap_or(u64::MAX));
+            self.notify(converge::Event::Disconnected { silent_for }).await;
+        }
+        if let StreamEnd::Cloned(verdict, _) = end {
+            self.verdict = *verdict;
+            self.notify(converge::Event::RefusedAsClone).await;
+        }
+    }
+
+    async fn notify(&mut self, event: converge::Event) {
         let events = self.events.clone();
         let permit = loop {
             tokio::select! {
@@ -346,9 +371,7 @@ impl LeaderLink {
             }
         };
         if let Ok(permit) = permit {
-            let silent_for =
-                Millis(u64::try_from(last_contact.elapsed().as_millis()).unwrap_or(u64::MAX));
-            permit.send(Event::Reconcile(converge::Event::Disconnected { silent_for }));
+            permit.send(Event::Reconcile(event));
         }
     }
 
@@ -407,7 +430,7 @@ impl LeaderLink {
             cluster_id: self.identity.cluster_id,
             term: self.identity.term,
             fetches_images: true,
-            renamed: self.identity.renamed,
+            verdict: self.verdict.into(),
             known_assignments: self.assignments.offer(),
             ..Hello::default()
         });
@@ -431,6 +454,7 @@ impl LeaderLink {
         let owner = TaskOwner { cluster_id: first.cluster_id, node: self.name.clone() };
         tracing::info!(server = address, term = first.term, "node registered with the leader");
         self.registered.cancel();
+        self.verdict = CloneVerdict::None;
         let mut line = LeaderStream {
             client,
             to_leader,
@@ -485,7 +509,6 @@ impl LeaderLink {
             agent_id: known.agent_id,
             cluster_id: welcome.cluster_id,
             node: Some(self.name.clone()),
-            renamed: false,
             term: welcome.term,
             servers: if servers.is_empty() { known.servers.clone() } else { servers },
         };

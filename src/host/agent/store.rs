@@ -34,9 +34,6 @@ pub(super) struct AgentIdentity {
     /// Its node; none before it has joined one.
     #[serde(default)]
     pub(super) node: Option<NodeName>,
-    /// Whether the host has another name by now.
-    #[serde(skip)]
-    pub(super) renamed: bool,
     /// The highest term of a leader that it has followed.
     #[serde(default)]
     pub(super) term: u64,

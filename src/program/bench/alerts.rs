@@ -79,6 +79,7 @@ async fn measure(rules: u32, dir: &Path) -> Result<Vec<FigureRow>, ServerError> 
         metrics,
         annotations: Default::default(),
         files: None,
+        clones: handle.clones(),
     });
     let builtin = cpu_percent().await;
     let file = read_rule_file(&rule_file(rules), Format::Yaml, (None, "bench".to_owned()));

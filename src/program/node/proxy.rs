@@ -187,6 +187,7 @@ impl StatusReporter {
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut before = Instant::now();
         let mut is_first = true;
+        let mut is_refused = false;
         loop {
             tokio::select! {
                 _ = tick.tick() => {}
@@ -207,7 +208,12 @@ impl StatusReporter {
                 refused_auth: Vec::from_iter(checks.refused_auth),
                 ..self.current_report(since, position)
             };
-            self.cluster.report(&status, access_log).await;
+            let refusal = self.cluster.report(&status, access_log).await;
+            if !std::mem::replace(&mut is_refused, refusal.is_some())
+                && let Some(why) = refusal
+            {
+                tracing::error!("the reports of this proxy are refused: {why}");
+            }
         }
     }
 

@@ -427,6 +427,7 @@ impl ServerStartup<'_> {
             metrics: history.clone(),
             annotations,
             files: Some(files.clone()),
+            clones: self.handle.clones(),
         });
     }
 

@@ -48,6 +48,8 @@ impl TryFrom<v1::ServerInfo> for Server {
 
 /// Metadata of an error: the caller is a server that was removed from the cluster.
 pub const RETIRED: &str = "orch-retired";
+/// Metadata of an error: the name of the [`v1::CloneVerdict`] on the calling agent.
+pub const CLONE_VERDICT: &str = "orch-clone";
 
 /// Metadata of an error, beside [`RETIRED`]: the caller is a server from before a recovery.
 pub const SUPERSEDED: &str = "orch-superseded";

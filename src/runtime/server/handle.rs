@@ -68,6 +68,7 @@ pub(super) struct Inner {
     topics: Broker,
     offers: OfferExchange,
     proxies: crate::ProxyReports,
+    pub(super) clones: crate::CloneSightings,
     pub(super) stop: CancellationToken,
 }
 
@@ -135,6 +136,7 @@ pub fn start(
         node_sessions: parking_lot::Mutex::default(),
         supervisor,
         offers,
+        clones: proxies.clones.clone(),
         proxies,
         busy_at,
         stop,
@@ -160,6 +162,11 @@ impl ServerHandle {
     /// The reports of proxies, by which the planners go.
     pub fn proxies(&self) -> crate::ProxyReports {
         self.inner.proxies.clone()
+    }
+
+    /// The agents and proxies that were refused as clones.
+    pub fn clones(&self) -> crate::CloneSightings {
+        self.inner.clones.clone()
     }
 
     /// Runs further controllers, until this module stops.

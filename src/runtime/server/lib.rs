@@ -52,6 +52,7 @@ mod volumes;
 
 pub use self::access::admission::AdmissionService;
 pub use self::agents::call::{AgentCall, AgentCallError, AgentInput, SessionOpener};
+pub use self::agents::clones::CloneSightings;
 pub use self::agents::expected_image::expected_image;
 pub use self::agents::images::look_up_image;
 pub use self::agents::redactor::{

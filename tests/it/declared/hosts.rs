@@ -120,6 +120,10 @@ fn a_clone_of_an_agent_waits_until_its_original_has_stopped() {
             let log = cluster.log("copy");
             if log.contains("which is connected from another host") { Ok(()) } else { Err(log) }
         });
+        assert!(cluster.log("copy").contains("stops its tasks: this host is a clone of node n1"));
+        for command in [&["status"][..], &["node", "status", "n1"]] {
+            wait_for_text(&cluster, "s1", command, "a clone of node n1 connects from 127.");
+        }
         assert!(!cluster.log("n1").contains("replaced by a newer connection"));
         cluster.orch(&["stop", "web"]).ok();
         cluster.kill("n1");

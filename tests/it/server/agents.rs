@@ -242,7 +242,16 @@ async fn a_second_stream_of_an_agent_takes_the_place_of_a_silent_one() {
     let server = one(Config { heartbeat: Millis(500), ..config() }).await;
     let mut first = FakeAgent::attach(&server.addr, &node("n1")).await.unwrap();
     first.sync().await;
-    let mut second = FakeAgent::attach(&server.addr, &node("n1")).await.unwrap();
+    // Not if it was refused as a clone before.
+    let verdict = v1::CloneVerdict::Second;
+    let clone =
+        from_agent::Message::Hello(v1::Hello { verdict: verdict.into(), ..hello(&node("n1")) });
+    let status = fake_agent::open(&mut first.client.clone(), clone).await.err().unwrap();
+    assert_eq!(status.metadata().get(orch::rpc::CLONE_VERDICT).unwrap(), verdict.as_str_name());
+
+    let mut rebooted = node("n1");
+    rebooted.address = "127.0.0.9".to_owned();
+    let mut second = FakeAgent::attach(&server.addr, &rebooted).await.unwrap();
     second.sync().await;
     assert_eq!(first.end().await.code(), Code::Aborted);
     assert_eq!(server.handle.connected(), 1);

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use crate::model::jobs::allocation::Allocation;
+use crate::model::jobs::allocation::{AllocStatus, Allocation};
 use crate::model::jobs::job::{JobKind, JobSpec, UpdateOrder, VolumeSource};
 use crate::model::name::{JobId, NodeName};
 use crate::model::volumes::volume::VolumeGrant;
@@ -86,6 +86,26 @@ fn reported(alloc: &Allocation, mount: &WriteMount<'_>) -> Option<DatabaseKind> 
 }
 
 impl State {
+    /// Whether a node has listed a copy that lacks recorded writes, and writes to no other. Another
+    /// host that claims to be this node can then take its place without interrupting a writer.
+    pub fn has_only_older_data(&self, node: &NodeName) -> bool {
+        let mut has_older = false;
+        for (id, volume) in self.volumes.on(node) {
+            for (copy, known) in volume.on(node).filter(|(_, known)| !known.is_disposable) {
+                let writes = |alloc: &Allocation| {
+                    alloc.status == AllocStatus::Running
+                        && alloc.grant_of(id).is_some_and(|grant| grant.writes)
+                };
+                if known.is_rolled_back() {
+                    has_older |= volume.is_assigned(copy);
+                } else if self.holders(id, copy).any(writes) {
+                    return false;
+                }
+            }
+        }
+        has_older
+    }
+
     /// The mounts of containers that have files in common with a running database. `at` has the node
     /// and the copies that `spec` gets; without it, any copy counts.
     fn database_mounts<'s>(

@@ -69,7 +69,7 @@ pub(crate) struct Alloc {
     /// Since when the agent has had no contact with any server.
     #[serde(default)]
     pub(super) unheard_since: Option<Timestamp>,
-    /// It was stopped only because of `disconnect.stop_after`.
+    /// It was stopped only because of `disconnect.stop_after`, or since its host is a clone.
     #[serde(default)]
     pub(super) cut_off: bool,
     pub(crate) tasks: BTreeMap<TaskName, Task>,

@@ -1,5 +1,5 @@
-//! Lost contact with all servers: stops allocations after their job's `disconnect.stop_after`, and
-//! starts them again if the leader still wants them.
+//! Lost contact with all servers: stops allocations after their job's `disconnect.stop_after`, or
+//! at once on a clone, and starts them again if the leader still wants them.
 
 use super::alloc::Alloc;
 use super::machine::AllocReconciler;
@@ -22,6 +22,15 @@ impl AllocReconciler {
         }
     }
 
+    /// Also those without data, since they would run twice and no order could stop them.
+    pub(super) fn cut_off_all(&mut self) {
+        for (id, alloc) in self.allocs.iter_mut().filter(|(_, alloc)| alloc.should_run()) {
+            alloc.cut_off = true;
+            self.touched.insert(*id);
+            self.dirty.insert(*id);
+        }
+    }
+
     /// Contact is back: the leader decides whether stopped allocations run again.
     pub(super) fn on_reconnect(&mut self, now: Timestamp) {
         for (id, alloc) in &mut self.allocs {
@@ -35,6 +44,7 @@ impl AllocReconciler {
             }
             if std::mem::take(&mut alloc.cut_off) {
                 alloc.resume_tasks();
+                self.dirty.insert(*id);
             }
         }
     }
@@ -56,7 +66,9 @@ impl Alloc {
 
     /// The reason that its report states.
     pub(super) fn cut_off_message(&self) -> String {
-        let after = self.assignment.spec.disconnect.stop_after.unwrap_or_default();
+        let Some(after) = self.assignment.spec.disconnect.stop_after else {
+            return "stopped: another host was connected as this node".to_owned();
+        };
         format!("stopped: no contact with any server for {after} (disconnect.stop_after)")
     }
 

@@ -73,6 +73,8 @@ pub(crate) enum Event {
     /// The agent stream was lost, after this time without a message. [`Event::Sync`] follows on
     /// reconnect.
     Disconnected { silent_for: Millis },
+    /// Another host is this node. No task runs until the next [`Event::Sync`].
+    RefusedAsClone,
     /// A timer has expired.
     Tick,
     /// Stop and remove everything.

@@ -144,6 +144,7 @@ impl AllocReconciler {
             Event::Down { runtime, message } => self.on_runtime_down(runtime, &message),
             Event::Unreachable { runtime } => self.on_runtime_unreachable(runtime),
             Event::Disconnected { silent_for } => self.on_disconnect(now, silent_for),
+            Event::RefusedAsClone => self.cut_off_all(),
             Event::Tick => self.touched.extend(self.due(now)),
             Event::StopAll => {
                 self.synced = true;

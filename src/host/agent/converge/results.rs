@@ -132,6 +132,7 @@ impl AllocReconciler {
             | Event::Unreachable { .. }
             | Event::Disconnected { .. }
             | Event::Tick
+            | Event::RefusedAsClone
             | Event::StopAll => {}
         }
     }

@@ -53,20 +53,15 @@ pub(super) fn load_allocs(store: &AgentStore) -> Result<BTreeMap<AllocId, Alloc>
     Ok(known)
 }
 
-/// Whether the data directory belongs to a node with another name than the host's. The agent
-/// continues as that node, whose tasks and data are on this host.
-pub(super) fn restore_node_name(config: &mut Config, identity: &AgentIdentity) -> bool {
-    let Some(node) = identity.node.as_ref().filter(|node| **node != config.name) else {
-        return false;
-    };
-    if config.name_chosen {
-        return false;
-    }
+/// Continues as the node that the data directory belongs to, whose tasks and data are on this host,
+/// if the host has another name by now.
+pub(super) fn restore_node_name(config: &mut Config, identity: &AgentIdentity) {
+    let former = identity.node.as_ref().filter(|node| **node != config.name && !config.name_chosen);
+    let Some(node) = former else { return };
     tracing::info!(
         "this host is now called {}, but the data directory belongs to node {node}: going on as \
          {node}",
         config.name
     );
     config.name = node.clone();
-    true
 }

@@ -99,7 +99,7 @@ impl SimulatedAgent {
                     (leader, redirects) = (Some(address), redirects + 1);
                     continue;
                 }
-                StreamEnd::Refused(why) => {
+                StreamEnd::Refused(why) | StreamEnd::Cloned(_, why) => {
                     return self.status.send_modify(|status| status.refusal = Some(why));
                 }
                 StreamEnd::Broken(why) => {

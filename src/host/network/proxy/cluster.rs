@@ -10,6 +10,7 @@ use futures::channel::mpsc::TrySendError;
 use futures::future::{BoxFuture, join_all};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
+use tonic::Code;
 use tonic::transport::Channel;
 
 use super::Proxy;
@@ -177,10 +178,10 @@ impl ProxyRpcClient {
         }
     }
 
-    /// Reports the proxy's status to all servers; a report expires after a while.
-    pub async fn report(&self, report: &ProxyStatus, access_log: bool) {
-        let Ok(packed) = rpc::pack(report) else { return };
-        let packed = &packed;
+    /// Reports the proxy's status to all servers; a report expires after a while. Returns the refusal
+    /// of a server that takes this host for a clone.
+    pub async fn report(&self, report: &ProxyStatus, access_log: bool) -> Option<String> {
+        let packed = &rpc::pack(report).ok()?;
         let servers = self.servers();
         let sending = servers.iter().map(|server| async move {
             let request = ProxyReport { report: packed.clone().into(), access_log };
@@ -192,13 +193,23 @@ impl ProxyRpcClient {
                     .map_err(ServerLinkError::Report)
             };
             let reply = tokio::time::timeout(RPC_TIMEOUT, sending).await.ok()?;
-            let reply = reply.inspect_err(|why| tracing::debug!(server, "can't report: {why}"));
-            Some(reply.ok()?.into_inner().node_names)
+            Some(reply.inspect_err(|why| tracing::debug!(server, "can't report: {why}")))
         });
-        let replies = Vec::from_iter(join_all(sending).await.into_iter().flatten());
+        let mut replies = Vec::new();
+        let mut refusal = None;
+        for reply in join_all(sending).await.into_iter().flatten() {
+            match reply {
+                Ok(reply) => replies.push(reply.into_inner().node_names),
+                Err(ServerLinkError::Report(status)) if status.code() == Code::AlreadyExists => {
+                    refusal = Some(status.message().to_owned());
+                }
+                Err(_) => {}
+            }
+        }
         if !replies.is_empty() {
             self.services.set_node_names(replies.into_iter().flatten().collect());
         }
+        refusal
     }
 }
 

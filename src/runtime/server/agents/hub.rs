@@ -44,6 +44,8 @@ const TURN_INTERVAL: Duration = Duration::from_millis(2);
 pub(crate) struct LastHeartbeat {
     /// In the future for an agent that is refused as too old.
     pub(crate) at: Instant,
+    /// Unlike `at`, it changes only when a heartbeat is read.
+    pub(crate) sequence: u64,
     pub(crate) stats: Option<v1::NodeStats>,
 }
 
@@ -71,6 +73,8 @@ pub(crate) struct RegisteredAgent {
     pub(crate) end: oneshot::Sender<Status>,
     /// Cancelled when this server ends the stream.
     pub(crate) closed: CancellationToken,
+    /// Ends the node's open stream, if that belongs to a clone.
+    pub(crate) displacement: Option<Status>,
     /// Whether the agent can fetch images before it gets a replica.
     pub(crate) fetches_images: bool,
     /// Hashes of the assignments that it has, until the first sync.
@@ -513,14 +517,15 @@ impl AgentHub {
         if self.term.is_none() || !is_ready || self.streams.contains_key(&node) {
             return;
         }
-        let (_, last_heartbeat) = watch::channel(LastHeartbeat { at: due, stats: None });
+        let (_, last_heartbeat) =
+            watch::channel(LastHeartbeat { at: due, sequence: 0, stats: None });
         let peer = AgentPeer { last_heartbeat, connected: false, reconnection: None };
         self.peers.send_modify(|peers| {
             peers.insert(node, peer);
         });
     }
 
-    fn connect(&mut self, attach: RegisteredAgent, view: &View) -> Result<u64, Status> {
+    fn connect(&mut self, mut attach: RegisteredAgent, view: &View) -> Result<u64, Status> {
         let leadership = self.leadership.borrow().clone();
         let Some(term) = self.term.filter(|term| leadership.ready && leadership.term == *term)
         else {
@@ -534,7 +539,8 @@ impl AgentHub {
             let message = format!("node {node} has changed in the meantime; register again");
             return Err(Status::aborted(message));
         }
-        self.end_stream(&node, Status::aborted("replaced by a newer connection of the same agent"));
+        let replaced = || Status::aborted("replaced by a newer connection of the same agent");
+        self.end_stream(&node, attach.displacement.take().unwrap_or_else(replaced));
         self.next_stream_id += 1;
         let id = self.next_stream_id;
         let networks = view.state.networks();

@@ -3,7 +3,7 @@
 //! Start at `hub`, which owns the streams.
 
 pub(crate) mod call;
-mod clones;
+pub(crate) mod clones;
 pub(crate) mod dispatch;
 pub(crate) mod encoder;
 pub(crate) mod expected_image;

@@ -120,18 +120,6 @@ impl AgentService {
         }
     }
 
-    /// Waits for the end of a stream that has the same agent ID, if there is one.
-    async fn await_predecessor(&self, spec: &NodeSpec) -> Result<(), Status> {
-        let node = &spec.name;
-        let known = self.inner.consensus.views().borrow().state.node(node).map(|it| it.agent_id);
-        let peer = self.inner.peers.borrow().get(node).cloned();
-        let Some(peer) = peer.filter(|peer| peer.connected && known == Some(spec.agent_id)) else {
-            return Ok(());
-        };
-        let interval = self.inner.config.heartbeat.as_duration();
-        clones::await_predecessor(node, peer.last_heartbeat, interval).await
-    }
-
     /// Registers the node as described by its agent, and waits until this server has applied it.
     async fn register(&self, spec: NodeSpec, term: u64) -> Result<(), Status> {
         let state = self.inner.consensus.views().borrow().state.clone();
@@ -174,6 +162,7 @@ impl v1::agents_server::Agents for AgentService {
         else {
             return Err(Status::invalid_argument("unexpected first message (expected hello)"));
         };
+        let verdict = hello.verdict();
         let described = if hello.node.is_empty() { &hello.simulated_node } else { &hello.node };
         let spec = validate::node_spec(described)?;
         validate::own_node(caller.as_ref(), &spec.name)?;
@@ -199,18 +188,18 @@ impl v1::agents_server::Agents for AgentService {
         {
             let view = self.inner.consensus.views().borrow().state.clone();
             validate::unmixed_nodes(&view, &spec)?;
-            validate::node_ownership(&view, &self.inner.peers.borrow(), &spec, hello.renamed)?;
+            validate::node_ownership(&view, &self.inner.peers.borrow(), &spec)?;
         }
         if spec.capabilities.is_none() {
             let refused = too_old::refuse_agent(&self.inner, &spec, leadership.term);
             return Err(while_busy(&self.inner, refused).await);
         }
-        self.await_predecessor(&spec).await?;
+        let displacement = clones::judge(&self.inner, &spec, verdict, caller.as_ref()).await?;
         let fetches_images = hello.fetches_images;
         while_busy(&self.inner, self.register(spec.clone(), leadership.term)).await?;
 
         let (heartbeat_tx, heartbeat_rx) =
-            watch::channel(LastHeartbeat { at: Instant::now(), stats: None });
+            watch::channel(LastHeartbeat { at: Instant::now(), sequence: 0, stats: None });
         let (out, queue) = mpsc::channel(AGENT_QUEUE_MAX);
         let (end, ended) = oneshot::channel();
         let over = CancellationToken::new();
@@ -221,6 +210,7 @@ impl v1::agents_server::Agents for AgentService {
             out: out.clone(),
             end,
             closed: over.clone(),
+            displacement,
             fetches_images,
             known_assignments: hello
                 .known_assignments

@@ -307,6 +307,7 @@ impl AgentReader {
                 }
                 self.last_heartbeat.send_modify(|last_heartbeat| {
                     last_heartbeat.at = Instant::now();
+                    last_heartbeat.sequence = heartbeat.sequence;
                     if let Some(mut stats) = stats {
                         stats.allocs.truncate(HEARTBEAT_ALLOCS_MAX);
                         stats.allocs.shrink_to_fit();

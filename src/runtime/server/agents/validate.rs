@@ -33,18 +33,9 @@ pub(crate) fn node_ownership(
     state: &State,
     peers: &AgentPeers,
     spec: &NodeSpec,
-    renamed: bool,
 ) -> Result<(), Status> {
     let connected = |node: &NodeName| peers.get(node).is_some_and(|peer| peer.connected);
-    let name = &spec.name;
-    let known = state.node(name).filter(|node| node.agent_id == spec.agent_id);
-    let has_moved =
-        known.is_some_and(|node| node.advertised_address() != spec.advertised_address());
-    let is_known = known.is_some();
-    if is_known && (renamed || has_moved) && connected(name) {
-        return Err(super::clones::refusal(name));
-    }
-    if is_known {
+    if state.node(&spec.name).is_some_and(|node| node.agent_id == spec.agent_id) {
         return Ok(());
     }
     let is_in_use = |node: &NodeName| {

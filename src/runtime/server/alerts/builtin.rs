@@ -29,6 +29,9 @@ use self::condition::RuleInput;
 pub use self::evaluator::BuiltinEvaluator;
 use crate::model::time::Millis;
 
+/// The alert about a clone. For an agent, its label `instance` is the node.
+pub const HOST_CLONED: &str = "HostCloned";
+
 /// A built-in rule.
 #[derive(Debug, Clone, Copy)]
 pub struct BuiltinRule {
@@ -50,13 +53,14 @@ enum RuleSource {
     Remote(RemoteCheck),
 }
 
-/// A check that needs answers of other servers.
+/// A check that needs more than the state, mostly answers of other servers.
 #[derive(Debug, Clone, Copy)]
 enum RemoteCheck {
     Servers,
     ServerFaults,
     OtherClusters,
     OldServers,
+    Clones,
     Disks,
     Certificates,
     Proxies,
@@ -106,6 +110,12 @@ pub const RULES: &[BuiltinRule] = {
             0,
             Remote(RemoteCheck::OldServers),
             "a server from before a recovery has run again",
+        ),
+        page(
+            HOST_CLONED,
+            0,
+            Remote(RemoteCheck::Clones),
+            "an agent or a proxy on a clone of its host is refused",
         ),
         page(
             "ManyNodesLost",

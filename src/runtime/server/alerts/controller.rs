@@ -36,6 +36,7 @@ pub struct AlertController {
     pub annotations: LatestAnnotations,
     /// Without it, pushed images raise no alerts.
     pub files: Option<ArtifactStore>,
+    pub clones: crate::CloneSightings,
 }
 
 impl Controller for AlertController {
@@ -86,6 +87,7 @@ impl AlertController {
             self.consensus.clone(),
             Some(self.metrics.clone()),
             self.files.clone(),
+            self.clones.clone(),
         );
         let id = builtin_id(rule.name);
         loop {

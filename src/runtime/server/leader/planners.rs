@@ -441,7 +441,8 @@ mod tests {
     fn peers_with_ages(now: Instant, ages: &[(&str, u64)]) -> AgentPeers {
         let peer = |(name, age): &(&str, u64)| {
             let last_heartbeat =
-                watch::channel(LastHeartbeat { at: now - seconds(*age), stats: None }).1;
+                watch::channel(LastHeartbeat { at: now - seconds(*age), sequence: 0, stats: None })
+                    .1;
             let peer = AgentPeer { last_heartbeat, connected: true, reconnection: None };
             (name.parse().expect("a valid name"), peer)
         };

@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use super::access_log::AccessLogStreams;
 use super::node_names::{LookupTracker, closes_a_node};
+use crate::agents::clones::CloneSightings;
 use crate::checks::CheckCountStore;
 use crate::consensus::Consensus;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
@@ -20,11 +21,14 @@ use crate::model::jobs::job::JobSpec;
 use crate::model::name::NodeName;
 use crate::model::nodes::node::NodeState;
 use crate::model::proxies::proxy::{ProxyRecord, ProxyStatus};
+use crate::model::time::Timestamp;
 use crate::state::proxies::ProxyChange;
 use crate::state::{Command, Request, State};
 
 const LOST_AFTER: Duration = Duration::from_millis(PROXY_LOST_MS);
 const INTERVAL: Duration = Duration::from_secs(1);
+/// A proxy gives up on a report after this time, so that none arrives later than that.
+const REPORT_DELAY_MAX: Duration = Duration::from_secs(5);
 
 type LatestReports = BTreeMap<NodeName, ReceivedReport>;
 
@@ -38,11 +42,22 @@ pub(super) struct ReceivedReport {
     is_refused: bool,
 }
 
+/// One of the processes that have lately reported under a name.
+#[derive(Debug, Clone, Copy)]
+struct ProxyProcess {
+    first_at: Instant,
+    last_at: Instant,
+    is_clone: bool,
+}
+
 /// The recent reports of proxies. Clones share them.
 #[derive(Debug, Clone)]
 pub struct ProxyReports {
     created_at: Instant,
     latest: Arc<Mutex<LatestReports>>,
+    /// By name and time of start.
+    processes: Arc<Mutex<BTreeMap<(NodeName, Timestamp), ProxyProcess>>>,
+    pub(crate) clones: CloneSightings,
     arrived: Arc<Notify>,
     access_logs: AccessLogStreams,
     pub(crate) checks: CheckCountStore,
@@ -53,6 +68,8 @@ impl Default for ProxyReports {
         Self {
             created_at: Instant::now(),
             latest: Arc::default(),
+            processes: Arc::default(),
+            clones: CloneSightings::default(),
             arrived: Arc::default(),
             access_logs: AccessLogStreams::default(),
             checks: CheckCountStore::default(),
@@ -115,6 +132,25 @@ impl ProxyReports {
     /// The proxies that have an access log.
     pub fn access_logs(&self) -> &AccessLogStreams {
         &self.access_logs
+    }
+
+    /// Notes a report, and returns whether an older process has gone on reporting beside its sender.
+    /// A clone stays one while any other reports, so that the original can restart.
+    pub(super) fn is_from_clone(&self, name: &NodeName, started_at: Timestamp) -> bool {
+        let mut processes = self.processes.lock();
+        processes.retain(|_, process| process.last_at.elapsed() < LOST_AFTER);
+        let now = Instant::now();
+        let key = (name.clone(), started_at);
+        let new = ProxyProcess { first_at: now, last_at: now, is_clone: false };
+        let own = processes.remove(&key).unwrap_or(new);
+        let mut others = processes.iter().filter(|((of, _), other)| of == name && !other.is_clone);
+        let is_clone = others.any(|((_, start), other)| {
+            own.is_clone || (*start < started_at && other.last_at > own.first_at + REPORT_DELAY_MAX)
+        });
+        if processes.len() < 2 * PROXIES_MAX {
+            processes.insert(key, ProxyProcess { last_at: now, is_clone, ..own });
+        }
+        is_clone
     }
 
     pub(super) fn put(&self, name: NodeName, report: ProxyStatus) {
@@ -231,7 +267,6 @@ impl Controller for ProxyTracker {
 mod tests {
     use super::*;
     use crate::model::nodes::capability::Capabilities;
-    use crate::model::time::Timestamp;
     use crate::state::Stamp;
 
     fn apply(state: &mut State, command: Command) {
@@ -269,6 +304,34 @@ mod tests {
         assert!(reports.all().is_empty() && reports.unreported(&state).len() == 1);
         let silent = ProxyReports::default().changes(&state, true);
         assert!(matches!(silent[..], [ProxyChange::SetState(_, NodeState::Lost)]));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_proxy_is_a_clone_while_another_of_its_name_goes_on_reporting() {
+        let reports = ProxyReports::default();
+        let name: NodeName = "p1".parse().unwrap();
+        // The processes that report in each round, by their start, and those that are refused.
+        let rounds: [(&[u64], &[u64]); 11] = [
+            (&[1], &[]),
+            // A restart, whose first report overtakes the last one.
+            (&[2, 1], &[]),
+            (&[2], &[]),
+            (&[2, 3], &[]),
+            (&[2, 3], &[3]),
+            // A restart of the original.
+            (&[3], &[3]),
+            (&[3, 4], &[3]),
+            (&[3, 4], &[3]),
+            (&[3], &[3]),
+            (&[3], &[3]),
+            (&[3], &[]),
+        ];
+        for (round, (starts, refused)) in rounds.into_iter().enumerate() {
+            let mut starts = starts.to_vec();
+            starts.retain(|start| reports.is_from_clone(&name, Timestamp(*start)));
+            assert_eq!(starts, refused, "round {round}");
+            sleep(Duration::from_secs(7)).await;
+        }
     }
 
     #[test]

@@ -11,6 +11,7 @@ use super::access_log::AccessLogQueries;
 use super::certificates::{HostCertificates, Lists};
 use super::node_names::names_to_look_up;
 use super::reports::ProxyReports;
+use crate::agents::clones::ClonedRole;
 use crate::agents::{too_old, validate};
 use crate::auth::members::GrpcCaller;
 use crate::auth::signer::Signer;
@@ -161,6 +162,13 @@ impl v1::proxies_server::Proxies for ProxyService {
             return Err(Status::permission_denied(refusal));
         };
         capabilities.validate().map_err(|error| invalid(&error))?;
+        if self.reports.is_from_clone(&name, report.started_at) {
+            self.reports.clones.record(ClonedRole::Proxy, &name, caller.as_ref());
+            return Err(Status::already_exists(format!(
+                "this host is a clone of proxy {name}, which reports from another host; {}",
+                ClonedRole::Proxy.remedy()
+            )));
+        }
         if access_log {
             self.reports.access_logs().register(name.as_str(), None);
         }

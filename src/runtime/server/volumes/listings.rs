@@ -451,7 +451,7 @@ mod tests {
         for (reconnection, due) in [(None, 0), (Some(7), 1), (Some(7), 0), (Some(9), 1)] {
             schedule.due.clear();
             let (_, last_heartbeat) =
-                watch::channel(LastHeartbeat { at: Instant::now(), stats: None });
+                watch::channel(LastHeartbeat { at: Instant::now(), sequence: 0, stats: None });
             let peer = AgentPeer { last_heartbeat, connected: true, reconnection };
             schedule.follow(&state, &AgentPeers::unit(name.clone(), peer));
             assert_eq!(schedule.due.len(), due, "{reconnection:?}");

@@ -1,5 +1,6 @@
 //! Converts nodes to the API's JSON types.
 
+use crate::model::alerts::alert::builtin_id;
 use crate::model::nodes::capability::Capabilities;
 use crate::model::nodes::node::{Node, NodeState};
 use crate::model::reason::Reason;
@@ -8,7 +9,9 @@ use crate::query::access::values::ReportRedactor;
 use crate::query::allocations::allocation;
 use crate::query::nodes::drain;
 use crate::rpc::v1::NodeStats;
+use crate::series::names::INSTANCE;
 use crate::server::AgentUsage;
+use crate::server::alerts::builtin::HOST_CLONED;
 use crate::state::State;
 use crate::view::nodes::node::{NodeRow, NodeRowState, NodeStatus, NodeUsage};
 use crate::view::reason::Render;
@@ -77,8 +80,16 @@ pub fn status(
     redactor: &ReportRedactor,
 ) -> NodeStatus {
     let stats = usage.nodes.get(&node.name).and_then(|info| info.stats.as_ref());
+    let mut row = row_with_heartbeat(state, node, usage, now);
+    let rule = builtin_id(HOST_CLONED);
+    let alerts = state.alerts().active().filter(|alert| alert.rule == rule);
+    let clones = alerts.filter(|alert| alert.label(INSTANCE) == node.name.as_str());
+    for summary in clones.filter_map(|alert| alert.annotations.get("summary")) {
+        row.reason += if row.reason.is_empty() { "" } else { "; " };
+        row.reason += summary;
+    }
     NodeStatus {
-        row: row_with_heartbeat(state, node, usage, now),
+        row,
         capabilities: node.capabilities.as_ref().map(Capabilities::to_strings),
         volume_roots: node.volume_roots.clone(),
         port_range: node.port_range,

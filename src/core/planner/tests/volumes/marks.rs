@@ -41,8 +41,10 @@ fn a_copy_is_replaced_while_its_agent_lacks_the_last_mark() {
     for marks in [&[3][..], &[3, 7][..]] {
         list_marks(&mut site, marks);
         assert!(record(&site).is_gone());
+        assert!(site.cluster.state.has_only_older_data(&on("n0").node));
     }
     list_marks(&mut site, &[3, 5, 9]);
+    assert!(!site.cluster.state.has_only_older_data(&on("n0").node));
     assert!(!record(&site).is_gone());
 }
 

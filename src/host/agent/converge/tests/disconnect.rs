@@ -84,6 +84,24 @@ fn a_server_that_is_back_in_time_is_all_that_counts() {
 }
 
 #[test]
+fn a_clone_runs_nothing_until_a_leader_accepts_it() {
+    let mut bench = synced();
+    bench.order(vec![service(1, 1)], Vec::new());
+    bench.settle();
+    bench.handle_event(Event::RefusedAsClone);
+    bench.pass(60_000);
+    assert!(!bench.runs(&key(1, "web")));
+    assert_eq!(bench.report(1).message, "stopped: another host was connected as this node");
+    bench.restart();
+    bench.list();
+    bench.pass(60_000);
+    assert!(!bench.runs(&key(1, "web")));
+    bench.sync(vec![service(1, 1)]);
+    bench.settle();
+    assert!(bench.runs(&key(1, "web")));
+}
+
+#[test]
 fn a_new_agent_goes_on_counting() {
     let mut bench = synced();
     bench.order(vec![cut_off_after(30)], Vec::new());

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::condition::{Condition, RuleInput};
 use super::jobs::project_block;
+use crate::agents::clones::{CloneSighting, ClonedRole};
 use crate::consensus::MemberStatus;
 use crate::model::name::ServerName;
 use crate::model::nodes::node::NodeState;
@@ -113,6 +114,18 @@ pub(super) fn old_servers(input: &RuleInput, servers: &[MemberStatus]) -> Vec<Co
         )
     });
     found.collect()
+}
+
+pub(super) fn cloned_host(CloneSighting { role, name, from }: &CloneSighting) -> Condition {
+    let (label, kind, command) = match role {
+        ClonedRole::Agent => (INSTANCE, "node", format!("orch node status {name}")),
+        ClonedRole::Proxy => ("proxy", "proxy", "orch proxy status".to_owned()),
+    };
+    Condition::of(label, name.as_str()).with("address", &from.to_string()).describe(
+        &format!("a clone of {kind} {name} connects from {from}, and is refused"),
+        &format!("On that host, {}", role.remedy()),
+        &command,
+    )
 }
 
 pub(super) fn many_lost_nodes(input: &RuleInput) -> Vec<Condition> {

@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout};
 
 use super::measured::{self, QueryAnswers};
 use super::{BuiltinRule, Condition, RemoteCheck, RuleInput, RuleSource, cluster, images};
+use crate::agents::clones::{CloneSightings, SIGHTING_LIFETIME};
 use crate::artifacts::ArtifactStore;
 use crate::consensus::Consensus;
 use crate::env::Offload;
@@ -95,9 +96,11 @@ impl BuiltinEvaluator {
         consensus: Consensus,
         metrics: Option<MetricsStore>,
         files: Option<ArtifactStore>,
+        clones: CloneSightings,
     ) -> Self {
         let metrics = metrics.filter(MetricsStore::is_enabled);
-        let sources = RemoteSources { consensus, metrics, files, elected_at: Instant::now() };
+        let sources =
+            RemoteSources { consensus, metrics, files, clones, elected_at: Instant::now() };
         Self { sources, caches: BTreeMap::new() }
     }
 
@@ -167,6 +170,7 @@ fn is_small(state: &State) -> bool {
 fn interval(check: RemoteCheck, state: &State) -> Duration {
     let (seconds, subjects) = match check {
         RemoteCheck::Servers | RemoteCheck::ServerFaults | RemoteCheck::OldServers => (0, 0),
+        RemoteCheck::Clones => (0, 0),
         RemoteCheck::OtherClusters => (10, 0),
         RemoteCheck::Disks => (60, state.nodes().count()),
         RemoteCheck::Certificates => (30, state.nodes().count()),
@@ -183,6 +187,7 @@ struct RemoteSources {
     consensus: Consensus,
     metrics: Option<MetricsStore>,
     files: Option<ArtifactStore>,
+    clones: CloneSightings,
     elected_at: Instant,
 }
 
@@ -199,6 +204,14 @@ impl RemoteSources {
             }
             RemoteCheck::OtherClusters => {
                 return Ok(cluster::other_clusters(&input, &self.consensus.servers().await));
+            }
+            RemoteCheck::Clones => {
+                let mut found =
+                    Vec::from_iter(self.clones.recent().iter().map(cluster::cloned_host));
+                if found.is_empty() && self.elected_at.elapsed() < SIGHTING_LIFETIME {
+                    found = input.firing;
+                }
+                return Ok(found);
             }
             RemoteCheck::OldServers if input.state.recovery().is_none() => return Ok(Vec::new()),
             RemoteCheck::OldServers => {
@@ -261,6 +274,7 @@ impl RemoteSources {
             | RemoteCheck::ServerFaults
             | RemoteCheck::OtherClusters
             | RemoteCheck::OldServers
+            | RemoteCheck::Clones
             | RemoteCheck::LostImages
             | RemoteCheck::ImageCopies => Vec::new(),
             RemoteCheck::Disks => measured::disks(&input, &answers),
