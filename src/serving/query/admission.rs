@@ -13,6 +13,7 @@ use crate::model::jobs::job::{JobKind, JobSpec};
 use crate::model::name::JobId;
 use crate::query::access::values;
 use crate::query::volumes::unused_data;
+use crate::query::volumes::writers::new_writer_refusal;
 use crate::state::State;
 use crate::state::deployments::conflicts::{NetworkConflict, ReturnConflict};
 use crate::view::deployments::release::{EMPTY_VOLUME, NETWORK_IN_USE, OLDER_VOLUME};
@@ -80,6 +81,18 @@ pub fn check_data(
         return Ok(losses);
     }
     Err(refuse_empty(&losses.join("; ")))
+}
+
+/// Refuses a service that begins to write to the volume of one outside its submission.
+pub fn check_writers(
+    state: &State,
+    jobs: &[JobSpec],
+    removes: &BTreeSet<JobId>,
+) -> Result<(), Problem> {
+    let submitted = BTreeSet::from_iter(jobs.iter().map(JobSpec::id));
+    let is_submitted = |id: &JobId| submitted.contains(id) || removes.contains(id);
+    let first = jobs.iter().find_map(|job| new_writer_refusal(state, job, &is_submitted));
+    first.map_or(Ok(()), |detail| Err(Problem::conflict(format!("{detail}; nothing was changed"))))
 }
 
 /// The changed networks whose services can stop, since the submission starts them again.

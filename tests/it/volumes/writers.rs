@@ -23,7 +23,10 @@ fn a_database_never_has_two_writers() {
     // A disk is recognized on another node by its identity, which a restore records for certain.
     shell.run("orch stop db --wait; orch volume save data a; orch volume restore data a").ok();
     shell.run("orch start db").ok();
-    shell.run("orch run --detach pg.yaml").ok();
+    for command in ["plan", "run --detach"] {
+        shell.run(&format!("orch {command} pg.yaml")).code(4).says(&["db writes to volume data"]);
+    }
+    shell.run("orch run --detach db.yaml pg.yaml").ok();
     shell.wait("orch status pg | grep 'has a PostgreSQL database, and db.0 .* is its writer'");
     shell.wait("orch status db | grep 'updates are stop-first'");
     shell.run("orch restart db").ok().says(&["updates are stop-first"]);

@@ -213,6 +213,11 @@ impl VolumeScenario {
 
     /// The second service waits, also after a restart of the agent, until the first is stopped.
     fn add_exclusive_service(&mut self) {
+        // Only a service that has the volume already is admitted beside an exclusive writer.
+        let mut idle = volumes::job(self.other_job());
+        idle["replicas"] = json!(0);
+        idle["volumes"][0]["writers"] = json!("many");
+        self.submit(idle);
         self.submit(volumes::exclusive_job(self.job));
         self.wait_for_database();
         self.submit(volumes::exclusive_job(self.other_job()));

@@ -36,7 +36,7 @@ use crate::model::projects::policy::ScanVerdict;
 use crate::model::time::{Millis, Timestamp};
 use crate::planner::{GROUP_PLACEMENT_DELAY, PlanInputs, PlanScope, plan};
 use crate::query::access::{diff, values};
-use crate::query::admission::{changed_networks, lost_data};
+use crate::query::admission::{changed_networks, check_writers, lost_data};
 use crate::query::jobs::job::{unplaced, warnings};
 use crate::query::jobs::start_plan;
 use crate::query::runs::warnings as workflow_warnings;
@@ -137,6 +137,7 @@ pub(crate) async fn plan_submission(
             caller: reader,
             with_values: show_passwords,
         };
+        check_writers(&state, &request.jobs, &request.removes)?;
         let networks = changed_networks(&state, &request.jobs, request.is_conditional())?;
         let mut all = copy.plan_all(&request, &changes)?;
         for (plan, spec) in all.jobs.iter_mut().zip(&request.jobs) {

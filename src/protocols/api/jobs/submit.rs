@@ -32,7 +32,7 @@ use crate::model::time::Timestamp;
 use crate::model::values::checkout::Checkout;
 use crate::model::values::text::decode;
 use crate::query::access::diff;
-use crate::query::admission::{check_data, check_networks};
+use crate::query::admission::{check_data, check_networks, check_writers};
 use crate::query::deployments::release;
 use crate::query::images::pushed;
 use crate::query::jobs::job::warnings;
@@ -285,6 +285,7 @@ fn preview(
     }
     let mut accepted =
         check_data(caller, state, jobs, &submission.missing, submission.accept_empty)?;
+    check_writers(state, jobs, &submission.removes)?;
     check_networks(state, jobs, submission.is_conditional())?;
     let of_job = |job: &JobSpec| JobPreview {
         warnings: [

@@ -13,6 +13,7 @@ use crate::model::name::JobId;
 use crate::model::sources::source::{ItemKey, short_commit};
 use crate::query::admission::lost_values;
 use crate::query::volumes::unused_data;
+use crate::query::volumes::writers::new_writer_refusal;
 use crate::repository::CommitContents;
 use crate::state::State;
 use crate::state::sources::{ItemContent, WriteAction};
@@ -67,6 +68,15 @@ impl CommitTrial {
         for older in jobs.iter().filter_map(|job| before.older_volume(job)) {
             let key = ItemKey::Job(older.job.name.clone());
             self.plan.problems.push(contents.problem(&key, older.refusal()));
+        }
+        let is_submitted = |id: &JobId| {
+            let item = source.items.get(&ItemKey::Job(id.name.clone()));
+            item.is_some_and(|item| !item.orphaned) || jobs.iter().any(|job| job.name == id.name)
+        };
+        for job in &jobs {
+            if let Some(refusal) = new_writer_refusal(before, job, &is_submitted) {
+                self.plan.problems.push(contents.problem(&ItemKey::Job(job.name.clone()), refusal));
+            }
         }
         let commit = contents.commit.id.as_str();
         let is_accepted = source.request.as_ref().is_some_and(|request| request.accept_empty)

@@ -702,7 +702,7 @@ fn sending_files_is_suggested_for_a_relative_path_that_no_node_allows() {
 fn services_share_a_directory_without_a_warning_unless_it_has_a_database() {
     let database = format!("{SENDS} environment: {{ POSTGRES_DB: a }},");
     for (keys, mount, expected) in
-        [(SENDS, DATA, false), (SENDS, "'shop_data:/d'", true), (database.as_str(), DATA, true)]
+        [(SENDS, DATA, false), (SENDS, "'shop_data:/d'", false), (database.as_str(), DATA, true)]
     {
         let cluster = Cluster::running(&compose_service("db", keys, mount));
         let spec = one(&compose_service("web", SENDS, mount), Format::Yaml);

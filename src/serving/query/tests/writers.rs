@@ -1,7 +1,8 @@
-//! Warnings about two writers on one copy.
+//! Refusals and warnings about two writers on one copy.
 
 use super::*;
 use crate::model::volumes::writers::DatabaseKind;
+use crate::query::admission::check_writers;
 use crate::query::volumes::{records, submission};
 
 fn file(name: &str, mount: &str, keys: &str) -> String {
@@ -9,6 +10,62 @@ fn file(name: &str, mount: &str, keys: &str) -> String {
         "{{ job: {name}, image: a, replicas: 1, volumes: [{{ source: data, target: /d, {mount} }}], \
          {keys} }}"
     )
+}
+
+/// Why a submission of these files is refused; empty if it is not.
+fn refusal(cluster: &Cluster, files: &[&str], removes: &[&str]) -> String {
+    let jobs = Vec::from_iter(files.iter().map(|text| one(text, Format::Yaml)));
+    let removes = removes.iter().map(|name| name.parse().unwrap()).collect();
+    check_writers(&cluster.state, &jobs, &removes).err().map(|why| why.detail).unwrap_or_default()
+}
+
+fn cluster_with(text: &str) -> Cluster {
+    let mut cluster = Cluster::new(0);
+    cluster.apply(Command::RegisterNode { spec: Node::example("n0").spec });
+    cluster.submit(text);
+    cluster.plan();
+    cluster.report(AllocStatus::Running, Health::Healthy, "");
+    cluster
+}
+
+#[test]
+fn a_new_writer_needs_the_owner_in_its_submission_or_the_key() {
+    let [web, worker] = ["web", "worker"].map(|name| file(name, "", ""));
+    let many = file("worker", "writers: many", "");
+    let mut cluster = cluster_with(&web);
+    let refused = "web writes to volume data too; if sharing is safe, set writers: many";
+    assert!(refusal(&cluster, &[&worker], &[]).contains(refused));
+    assert_eq!(refusal(&cluster, &[&web, &worker], &[]), "");
+    assert_eq!(refusal(&cluster, &[&worker], &["web"]), "");
+    let batch = worker.replace("replicas: 1,", "");
+    for allowed in [&many, &file("worker", "read_only: true", ""), &batch] {
+        assert_eq!(refusal(&cluster, &[allowed], &[]), "");
+    }
+
+    cluster.submit(&file("worker", "read_only: true", ""));
+    assert!(refusal(&cluster, &[&worker], &[]).contains(refused));
+    cluster.submit(&worker);
+    cluster.plan();
+    for of_pair in [&web, &worker] {
+        assert_eq!(refusal(&cluster, &[of_pair], &[]), "");
+    }
+
+    let mut cluster = cluster_with(&file("web", "writers: exclusive", ""));
+    assert!(refusal(&cluster, &[&many], &[]).contains("orch stop --wait default/web"));
+    cluster.apply(Command::StopJob { job: "web".parse().unwrap(), purge: false });
+    assert_eq!(refusal(&cluster, &[&worker], &[]), "");
+    assert_eq!(refusal(&cluster_with(&file("web", "writers: many", "")), &[&worker], &[]), "");
+}
+
+#[test]
+fn services_of_one_compose_file_share_a_volume_also_when_submitted_apart() {
+    let service = |prefix: &str, name: &str| {
+        file(&format!("{prefix}{name}"), "", &format!("labels: {{ compose.service: {name} }}"))
+    };
+    let cluster = cluster_with(&service("shop-", "web"));
+    assert_eq!(refusal(&cluster, &[&service("shop-", "worker")], &[]), "");
+    assert_ne!(refusal(&cluster, &[&service("blog-", "worker")], &[]), "");
+    assert_ne!(refusal(&cluster, &[&file("worker", "", "")], &[]), "");
 }
 
 #[test]
@@ -68,7 +125,7 @@ fn a_warning_says_whether_writers_share_a_copy_or_wait() {
         job::status(&cluster.state, cluster.now, &id, known, &Default::default()).warnings.concat()
     };
     assert!(of_status(&cluster).contains("with start-first, two allocations"));
-    assert!(planned(&cluster, "").contains("db writes to volume data too, and both run at once"));
+    assert_eq!(planned(&cluster, ""), "");
     assert!(planned(&cluster, "writers: exclusive").contains("starts second waits"));
 
     let alloc = cluster.state.live_of(&id).next().unwrap().clone();
@@ -90,6 +147,8 @@ fn a_warning_says_whether_writers_share_a_copy_or_wait() {
     assert!(of_status(&cluster).contains("has a MySQL database, so updates are stop-first"));
     assert!(planned(&cluster, "").contains("has a MySQL database, so the service that starts"));
     assert_eq!(planned(&cluster, "writers: many"), "");
+    let refused = refusal(&cluster, &[&file("other", "", "")], &[]);
+    assert!(refused.contains("has a MySQL database; stop its writer first"), "{refused}");
 
     let other = cluster.submit(&file("other", "", ""));
     cluster.plan();
@@ -106,7 +165,7 @@ fn a_warning_says_whether_writers_share_a_copy_or_wait() {
 }
 
 #[test]
-fn a_job_that_gets_its_own_copy_is_not_warned_of_the_other_writer() {
+fn a_job_that_gets_its_own_copy_is_not_refused_for_the_other_writer() {
     let mut cluster = Cluster::new(0);
     for name in ["n0", "n1"] {
         cluster.apply(Command::RegisterNode { spec: Node::example(name).spec });
@@ -120,7 +179,9 @@ fn a_job_that_gets_its_own_copy_is_not_warned_of_the_other_writer() {
     let planned = |node: &str| {
         submission::warnings(&cluster.state, &one(&pinned("standby", node), Format::Yaml), &[])
     };
-    assert!(planned("n0").concat().contains("primary writes to volume data too"));
+    let refused = |node: &str| refusal(&cluster, &[&pinned("standby", node)], &[]);
+    assert!(refused("n0").contains("primary writes to volume data too"));
+    assert_eq!(refused("n1"), "");
     let own = planned("n1");
     assert!(own.len() == 1 && own[0].contains("gets a new, empty copy"), "{own:?}");
 }

@@ -14,4 +14,4 @@ pub mod records;
 pub mod recovery;
 pub mod submission;
 pub mod unused_data;
-pub(crate) mod writers;
+pub mod writers;

@@ -1,12 +1,13 @@
-//! Warnings about two writers on one copy of a volume: which of them share it, and which will wait.
+//! Two writers on one copy of a volume: which of them are refused, which share it, and which wait.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
 use crate::model::jobs::allocation::{AllocStatus, ReportKind};
+use crate::model::jobs::container::COMPOSE_SERVICE_LABEL;
 use crate::model::jobs::job::{JobKind, JobSpec, UpdateStrategy};
+use crate::model::mesos::marathon::LABEL_ID;
 use crate::model::name::{JobId, NodeName};
-use crate::model::volumes::directory::Directory;
 use crate::model::volumes::volume::{VolumeId, VolumeUse};
 use crate::model::volumes::writers::{DatabaseKind, WriteMount, WriterPolicy};
 use crate::state::State;
@@ -40,6 +41,7 @@ impl SoleWriterCause {
 /// Another service that writes to the same files as a job, without `writers: many`.
 struct SharingService<'s> {
     id: &'s JobId,
+    spec: &'s JobSpec,
     cause: Option<SoleWriterCause>,
 }
 
@@ -94,12 +96,58 @@ fn sharing_services<'s>(
                 let policy = own.policy.max(other.policy);
                 if policy != WriterPolicy::Many {
                     let cause = SoleWriterCause::of(policy, database);
-                    found.push(SharingService { id: other_id, cause });
+                    found.push(SharingService { id: other_id, spec: job.spec(), cause });
                 }
             }
         }
     }
     found
+}
+
+/// What precedes the names of the services of a job's Compose file; none for a job file.
+fn application_of(spec: &JobSpec) -> Option<&str> {
+    let name = spec.name.as_str();
+    let service = spec.labels.get(COMPOSE_SERVICE_LABEL)?;
+    name.get(..name.len().saturating_sub(service.len()))
+}
+
+/// Why a service may not begin to write to a volume: another one does, which is neither among the
+/// jobs that its submission defines or removes, nor in its Compose file. Between projects, sharing
+/// the volume was the consent.
+pub fn new_writer_refusal(
+    state: &State,
+    spec: &JobSpec,
+    is_submitted: &dyn Fn(&JobId) -> bool,
+) -> Option<String> {
+    let is_app = |spec: &JobSpec| spec.labels.contains_key(LABEL_ID);
+    let stored = state.job(&spec.id()).filter(|stored| !stored.purged);
+    let is_apart = |owner: &SharingService<'_>| {
+        owner.id.project == spec.project
+            && !is_submitted(owner.id)
+            && application_of(spec).is_none_or(|own| application_of(owner.spec) != Some(own))
+            && !is_app(spec)
+            && !is_app(owner.spec)
+            && state.frameworks().of_job(owner.id).is_none()
+    };
+    state.volume_uses(spec).iter().find_map(|VolumeUse { id, .. }| {
+        let has_written =
+            |spec: &JobSpec| spec.is_long_running() && !mounts_of(spec, id).is_empty();
+        if stored.is_some_and(|stored| has_written(stored.spec())) {
+            return None;
+        }
+        let owners = sharing_services(state, spec, id).into_iter().filter(is_apart);
+        let owner = owners.min_by_key(|owner| owner.cause.is_none())?;
+        let rest = match owner.cause {
+            Some(cause) => format!(
+                ", which has {}; stop its writer first: orch stop --wait {}/{}",
+                cause.in_words(),
+                owner.id.project,
+                owner.id.name
+            ),
+            None => "; if sharing is safe, set writers: many on the mount".to_owned(),
+        };
+        Some(format!("job {}: {} writes to volume {} too{rest}", spec.id(), owner.id.name, id.name))
+    })
 }
 
 /// The nodes on which a replica of a job runs, and waits for no other writer.
@@ -137,7 +185,7 @@ pub(super) fn second_writer(state: &State, spec: &JobSpec, id: &VolumeId) -> Opt
     ))
 }
 
-/// The warning if a job's replicas share a copy with each other, or with another service.
+/// The warning if a job's replicas share a copy with each other.
 pub(super) fn shared_copy(state: &State, spec: &JobSpec, mount: &VolumeUse) -> Option<String> {
     if mount.is_per_replica || spec.kind == JobKind::System {
         return None;
@@ -145,33 +193,22 @@ pub(super) fn shared_copy(state: &State, spec: &JobSpec, mount: &VolumeUse) -> O
     let name = &mount.id.name;
     let is_one_per_node =
         spec.placement.max_per_node == Some(1) || spec.ports().any(|port| port.host.is_some());
-    if !spec.runs_alone() && !is_one_per_node && !mount.has_many_writers {
-        let id = spec.id();
-        let mounts = mounts_of(spec, &mount.id);
-        let cause = mounts
-            .iter()
-            .find_map(|own| SoleWriterCause::of(own.policy, database_in(state, &id, own)));
-        let effect = match cause {
-            Some(cause) if spec.is_long_running() => {
-                format!("which has {}, so all but one of them wait", cause.in_words())
-            }
-            _ => "which can corrupt a database".to_owned(),
-        };
-        return Some(format!(
-            "replicas on one node write to the same copy of volume {name}, {effect}; set \
-             per_replica: true for a copy each, or writers: many if that is safe"
-        ));
-    }
-    // Services share the directories of a Compose file as they do those of a host.
-    if Directory::of_volume(name).is_some() {
+    if spec.runs_alone() || is_one_per_node || mount.has_many_writers {
         return None;
     }
-    let others = sharing_services(state, spec, &mount.id);
-    let other = job_in_words(others.first()?.id, &spec.project);
+    let id = spec.id();
+    let mounts = mounts_of(spec, &mount.id);
+    let cause =
+        mounts.iter().find_map(|own| SoleWriterCause::of(own.policy, database_in(state, &id, own)));
+    let effect = match cause {
+        Some(cause) if spec.is_long_running() => {
+            format!("which has {}, so all but one of them wait", cause.in_words())
+        }
+        _ => "which can corrupt a database".to_owned(),
+    };
     Some(format!(
-        "{other} writes to volume {name} too, and both run at once unless it has a database that \
-         orch recognizes; if its data allows only one writer, set writers: exclusive, or else \
-         writers: many in either job"
+        "replicas on one node write to the same copy of volume {name}, {effect}; set \
+         per_replica: true for a copy each, or writers: many if that is safe"
     ))
 }
 

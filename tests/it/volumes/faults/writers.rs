@@ -78,9 +78,10 @@ fn an_agent_that_cannot_read_its_volumes_starts_no_second_server() {
 /// Submits the running job `db` as `postgres`, which then takes over with 2,000 rows.
 fn waits_under_another_name(site: &DatabaseSite) {
     site.write_job("postgres", "data");
-    site.shows("orch plan postgres.yaml", "PostgreSQL database");
+    site.shows("orch plan db.yaml postgres.yaml", "PostgreSQL database");
+    site.shell.run("orch run postgres.yaml").code(4).says(&["stop its writer first"]);
     site.shell
-        .run("! orch run postgres.yaml --timeout 3s")
+        .run("! orch run db.yaml postgres.yaml --timeout 3s")
         .ok()
         .says(&["db writes to volume data too"]);
     site.shows("orch status postgres", "is its writer");

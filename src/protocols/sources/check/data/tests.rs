@@ -10,6 +10,7 @@ use crate::env::work::Cancellation;
 use crate::files;
 use crate::jobfile::{Format, read};
 use crate::model::jobs::allocation::{AllocReport, AllocStatus, Health, TaskState};
+use crate::model::name::JobId;
 use crate::model::nodes::node::Node;
 use crate::model::sources::source::{SourceSpec, SyncRequest};
 use crate::model::time::Millis;
@@ -70,9 +71,8 @@ impl CommitTrial {
         contents
     }
 
-    /// Lets a job write to a volume, and purges it. It has no label of Compose, so that only the
-    /// volume's record shows it.
-    fn leave_data(&mut self, job: &str, volume: &str) {
+    /// Lets a job without a label of Compose write to a volume.
+    fn start_writer(&mut self, job: &str, volume: &str) -> JobId {
         let text = format!("{{ job: {job}, image: a, replicas: 1, volumes: ['{volume}:/d'] }}");
         let spec = Arc::new(read(&text, Format::Yaml).unwrap().remove(0));
         self.apply(Command::SubmitJob { spec: spec.clone(), if_version: None }).unwrap();
@@ -98,6 +98,12 @@ impl CommitTrial {
         }];
         let agent_id = self.state.node(&alloc.node).unwrap().agent_id;
         self.apply(Command::ReportAllocs { node: alloc.node.clone(), agent_id, reports }).unwrap();
+        job
+    }
+
+    /// Purges such a job, so that only the volume's record shows it.
+    fn leave_data(&mut self, job: &str, volume: &str) {
+        let job = self.start_writer(job, volume);
         self.apply(Command::StopJob { job, purge: true }).unwrap();
     }
 
@@ -275,4 +281,18 @@ fn a_commit_that_empties_a_variable_of_a_running_job_needs_a_confirmation() {
     let request = SyncRequest { accept_empty: true, ..SyncRequest::default() };
     Arc::make_mut(&mut trial.source).request = Some(request);
     assert_eq!(trial.check(&without).0, "");
+}
+
+#[test]
+fn a_commit_adds_no_writer_to_the_volume_of_another_service() {
+    let mut trial = CommitTrial::separate(&[]);
+    trial.start_writer("web", "uploads");
+    let file = |keys: &str| {
+        let mount = format!("{{ source: uploads, target: /d, {keys} }}");
+        let text = format!("{{ job: worker, image: b, replicas: 1, volumes: [{mount}] }}");
+        [("worker.yaml".to_owned(), text)]
+    };
+    let (problems, _) = trial.check(&file(""));
+    assert!(problems.contains("web writes to volume uploads too"), "{problems}");
+    assert_eq!(trial.check(&file("writers: many")).0, "");
 }
