@@ -8,6 +8,8 @@
 //!   for an operator (`model/backups/expiry`), and a restore takes the cluster's own
 //!   (`model/backups/lineage`). Only the repository lists snapshots; the state has the last one of
 //!   each copy.
+//! - No copy is saved that is behind its stamp's record, and without a named snapshot a restore takes
+//!   only one on that record's line (`SnapshotPlace`).
 
 mod census;
 mod exceptions;
@@ -31,7 +33,7 @@ pub use self::expiry::{
 pub use self::lineage::SnapshotLineage;
 pub use self::losses::{BackupLosses, SavedSize, VolumeLoss};
 pub use self::snapshots::{
-    BackupItem, BackupItemKind, BackupRetention, BackupSnapshot, KeptPeriods,
+    BackupItem, BackupItemKind, BackupRetention, BackupSnapshot, KeptPeriods, SnapshotPlace,
 };
 pub use self::target::{BackupTarget, S3Location};
 use super::access::KeyId;
@@ -39,6 +41,7 @@ use super::name::{BackupName, JobId, ProjectName};
 use super::time::{Millis, Timestamp};
 use super::values::raw_bytes::RawBytes;
 use super::values::schedule::{Recurrence, Schedule};
+use super::volumes::stamp::DataStamp;
 use crate::limits::{BACKUP_RETRIES_MAX, BACKUP_RETRY_MS};
 
 /// The time after its scheduled start within which a run has to end, or else it is late. Twice the
@@ -180,6 +183,16 @@ pub struct BackupReport {
     /// None before the run's expiry, and below format 5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expiry: Option<Box<ExpiryOutcome>>,
+}
+
+/// Why a copy is not saved on which a stamp was `found` that is behind its `record`.
+pub fn unsaved_text(name: &str, found: &DataStamp, record: &DataStamp) -> String {
+    format!(
+        "not saved, since it has the data of {}, and its jobs last had that of {}; its host is a \
+         clone, or its disk was reverted; see: orch volume status {name}",
+        found.at.to_rfc3339(),
+        record.at.to_rfc3339()
+    )
 }
 
 /// The last backup of a volume's copy.

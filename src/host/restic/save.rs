@@ -11,7 +11,7 @@ use std::sync::{OnceLock, mpsc};
 use bytes::{Buf as _, Bytes};
 use jiff::Timestamp;
 use orch_copier::{TreeFile, read_tree};
-use orch_model::backups::BackupSnapshot;
+use orch_model::backups::{BackupItem, BackupSnapshot};
 use orch_rpc::backup::{CLUSTER_FILES, WorkerReply};
 use rustic_core::repofile::{Metadata, Node, NodeType, SnapshotFile};
 use rustix::fs::FileType;
@@ -209,7 +209,7 @@ pub(crate) fn run(
         ..SnapshotFile::default()
     };
     file.tags.add(format!("{BACKUP_TAG}{}", snapshot.backup));
-    snapshot.items.iter().for_each(|item| file.tags.add(item.to_tag()));
+    snapshot.items.iter().flat_map(BackupItem::to_tags).for_each(|tag| file.tags.add(tag));
     if snapshot.is_unused {
         file.tags.add(UNUSED_TAG.to_owned());
     }

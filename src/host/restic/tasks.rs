@@ -217,7 +217,7 @@ fn list(store: &SharedStore, repository: &OpenRepository) -> io::Result<Snapshot
     for (id, file) in files.flatten() {
         let id = id.to_hex().to_string();
         unread.remove(&id);
-        let items = Vec::from_iter(file.tags.iter().filter_map(|tag| BackupItem::from_tag(tag)));
+        let items = BackupItem::from_tags(&Vec::from_iter(file.tags.iter().map(String::as_str)));
         let backup = file.tags.iter().find_map(|tag| tag.strip_prefix(BACKUP_TAG));
         if let Some(backup) = backup
             && !items.is_empty()

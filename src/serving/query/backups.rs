@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::model::backups::{
     BackupItem, BackupPlan, BackupRun, BackupScope, BackupSnapshot, BackupSpec, BackupTarget,
-    ChangedFiles, VolumeException, VolumeLoss,
+    ChangedFiles, SnapshotPlace, VolumeException, VolumeLoss,
 };
 use crate::model::jobs::job::{JobKind, MountOptions, VolumeSource};
 use crate::model::time::Timestamp;
@@ -310,7 +310,8 @@ pub fn choose_restore<'c>(
         let is_saved = |it: &BackupSource| {
             it.copy != used.copy && it.copy.node.as_str() == one.host && it.name() == item.name
         };
-        copies.iter().any(is_saved)
+        item.stamp.is_none()
+            && copies.iter().any(is_saved)
             && used.record.backup.as_ref().is_none_or(|last| last.is_followed_by(one))
     };
     let mut offered = Vec::from_iter(
@@ -324,13 +325,28 @@ pub fn choose_restore<'c>(
     let own =
         copies.first().filter(|only| copies.len() == 1 && newest.is_some_and(|it| is_of(it, only)));
     let is_own = |item: &BackupItem| own.is_none_or(|own| is_of(item, own));
-    let is_undone = |one: &&BackupSnapshot| {
-        named.is_none()
-            && request.name.is_none()
-            && own.is_some_and(|own| own.record.has_undone(one.at))
+    let place = |one: &BackupSnapshot| {
+        let mut items = one.items.iter().filter(|item| named.is_none() && wanted(item));
+        let place = items.find_map(|item| {
+            Some(copies.iter().find(|copy| is_of(item, copy))?.record.place_of(one.at, item))
+        });
+        place.unwrap_or(SnapshotPlace::OnLine)
     };
-    let undone = offered.iter().copied().find(|one| is_undone(one) && one.items.iter().any(wanted));
-    offered.retain(|one| !is_undone(one));
+    let mut newest_first = offered.iter().copied().filter(|one| one.items.iter().any(wanted));
+    let undone = newest_first.clone().next().filter(|one| place(one) == SnapshotPlace::Undone);
+    let refusal = match newest_first.find(|one| place(one) != SnapshotPlace::Undone) {
+        Some(one) if place(one) == SnapshotPlace::OnLine => None,
+        Some(one) => Some((one, "is of a later copy than the one that the cluster knows")),
+        None => undone.map(|one| (one, "has writes that were given up, like all others")),
+    };
+    if let Some((one, why)) = refusal {
+        let id = one.short_id();
+        let at = one.at.to_rfc3339();
+        return Err(format!(
+            "volume {typed}: snapshot {id} of {at} {why}; to take it, add --snapshot {id}"
+        ));
+    }
+    offered.retain(|one| place(one) == SnapshotPlace::OnLine);
     let (snapshot, item) =
         BackupSnapshot::newest(offered.iter().copied(), &|item| wanted(item) && is_own(item))
             .map_err(|why| format!("volume {typed} {why}"))?;
@@ -343,9 +359,7 @@ pub fn choose_restore<'c>(
     });
     let warning = warning.or(undone.map(|one| {
         let id = one.short_id();
-        format!(
-            "a restore has undone the writes of a later snapshot; for that, add --snapshot {id}"
-        )
+        format!("the writes of a later snapshot were given up; for that, add --snapshot {id}")
     }));
     let is_only = copies.len() == 1;
     let copy =

@@ -9,6 +9,9 @@ pub fn feed(data: &[u8]) {
         assert_eq!(target.to_string().parse(), Ok(target));
     }
     if let Some(item) = BackupItem::from_tag(&text) {
-        assert_eq!(item.to_tag(), text);
+        assert_eq!(item.to_tags(), [&*text]);
     }
+    let items = BackupItem::from_tags(&["orch-volume=p/a/1", &format!("orch-stamp=a/{text}")]);
+    let tags = items[0].to_tags();
+    assert_eq!(BackupItem::from_tags(&Vec::from_iter(tags.iter().map(String::as_str))), items);
 }

@@ -18,6 +18,10 @@ fn nothing_that_is_incomplete_counts_as_saved_or_restored() {
     );
     let disk = SmallDisk::mount(&site.cluster.member("n1").data_dir.join("backups"), "1m");
     fails("orch backup put b --before db=", &["not enough free disk space", "--live-volume data"]);
+    let database = site.run("touch $V/data/PG_VERSION; orch backup run b").code(1);
+    let database = database.says(&["not enough free disk space"]);
+    assert!(!(database.stdout + &database.stderr).contains("--live"));
+    site.run("rm $V/data/PG_VERSION").ok();
     drop(disk);
     // Not even root can read this file.
     let mount = "touch $V/data/bad; mount --bind /sys/class/net/lo/speed $V/data/bad";
@@ -144,4 +148,24 @@ fn a_restore_outlasts_faults_of_s3_and_saves_what_damage_has_left() {
         site.run(&format!("orch {command}")).ok().says(&["incomplete"]);
     }
     site.run("rm data/lost; diff -r data $W/rest").ok();
+}
+
+#[test]
+fn a_reverted_disk_is_not_saved_and_its_job_recovers_from_the_newer_backup() {
+    let site = BackupSite::start();
+    let stamped_at = "orch volume status data -o json | jq -e '.[0].record.stamped_at'";
+    site.wait(stamped_at);
+    site.run("echo old > $V/data/f; cp -a $V/data old").ok();
+    // The start makes the stamp rise, so that the record can't be behind what was copied.
+    let before = site.run(&format!("orch restart db >&2; {stamped_at}")).ok().stdout;
+    site.run("echo new > $V/data/f; orch stop db --wait").ok();
+    site.wait(&format!("[ \"$({stamped_at})\" != '{}' ]", before.trim()));
+    site.run("put; restic snapshots --json | grep orch-stamp=data/").ok();
+
+    site.run("cp -a old/. $V/data; orch backup run b").code(1).says(&["has the data of"]);
+    assert_eq!(site.snapshots().len(), 1);
+    site.run("orch start db --detach").ok();
+    site.wait("orch status db | grep 'continue with the backup of.*orch volume recover'");
+    site.run("orch volume recover --yes").ok();
+    site.wait("orch exec db -- grep new d/f");
 }

@@ -104,7 +104,6 @@ fn a_restored_volume_gets_no_older_snapshot_in_place_of_a_missing_one() {
     site.run(&format!("mkdir away; mv $R/snapshots/{last}* away; {restore}"))
         .code(4)
         .says(&["its last snapshot may be", &format!("--snapshot {earlier:.8}")]);
-    let undone =
-        format!("has undone the writes of a later snapshot; for that, add --snapshot {last:.8}");
+    let undone = format!("a later snapshot were given up; for that, add --snapshot {last:.8}");
     site.run(&format!("mv away/* $R/snapshots; {restore}")).ok().says(&[&earlier[..8], &undone]);
 }

@@ -4,6 +4,7 @@ use orch::model::backups::{
     BackupItem, BackupItemKind, BackupRetention, BackupSnapshot, BackupTarget,
 };
 use orch::model::time::{Millis, Timestamp};
+use orch::model::volumes::stamp::{DataStamp, StampRecord};
 use orch::model::volumes::volume::{VolumeId, VolumeIdentity};
 use orch::query::backups::choose_restore;
 use orch::state::backups::BackupSource;
@@ -67,6 +68,33 @@ fn a_restore_takes_the_snapshot_of_an_unused_copy_only_by_its_id() {
             let choice = choose_restore(vec![copy('b'), used.clone()], &all, &request).unwrap();
             assert_eq!(choice.snapshot.id, expected);
         }
+    }
+}
+
+#[test]
+fn a_restore_takes_no_fork_of_its_copy_without_its_id() {
+    let root = DataStamp::begin(None, 1, Timestamp(1));
+    let fork = |branch, at| DataStamp::begin(Some(&root), branch, Timestamp(at));
+    let mut own = copy('a');
+    let mut record = serde_json::json!(own.record);
+    record["stamp"] = serde_json::json!(StampRecord::written(fork(2, 50)));
+    own.record = serde_json::from_value(record).unwrap();
+    for (forked_at, saved, snapshot, expected) in [
+        (40, "a a", None, "took 11111111"),
+        (40, "a", None, "given up, like all others; to take it, add --snapshot 00000000"),
+        (60, "a a", None, "the cluster knows; to take it, add --snapshot 00000000"),
+        (60, "a a", Some("00000000".to_owned()), "took 00000000"),
+    ] {
+        let mut all = snapshots(saved);
+        for (one, stamp) in all.iter_mut().zip([fork(3, forked_at), root.clone()]) {
+            one.items[0].stamp = Some(stamp.into());
+        }
+        let request = RestoreBackup { volume: "db".into(), snapshot, ..RestoreBackup::default() };
+        let found = match choose_restore(vec![own.clone()], &all, &request) {
+            Ok(one) => format!("took {}", one.snapshot.id),
+            Err(why) => why,
+        };
+        assert!(found.ends_with(expected), "{found}");
     }
 }
 

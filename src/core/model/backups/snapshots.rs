@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::name::ProjectName;
 use crate::model::time::{Millis, Timestamp};
 use crate::model::values::validate::is_volume_name;
+use crate::model::volumes::stamp::DataStamp;
 
 /// The number of digits of an ID that are shown; the same as in restic.
 const SHORT_ID: usize = 8;
@@ -15,6 +16,8 @@ const SHORT_ID: usize = 8;
 const CLOCK_SKEW: Millis = Millis::from_secs(600);
 /// The maximum number of alternatives that an error lists.
 const CHOICES_SHOWN: usize = 5;
+/// Precedes the name of an item, and its stamp.
+const STAMP_TAG: &str = "orch-stamp=";
 
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, strum::Display, strum::EnumString,
@@ -35,11 +38,38 @@ pub struct BackupItem {
     /// The ID that all snapshots of one cluster, or of one copy of a volume, have in common, also
     /// after a move.
     pub series: String,
+    /// The record of the copy's stamp when it was saved. Agents before 0.6.0 don't record that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stamp: Option<Box<DataStamp>>,
+}
+
+/// Where a snapshot is in the history of a copy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SnapshotPlace {
+    OnLine,
+    /// It has writes that a restore or a choice has given up.
+    Undone,
+    /// It is of a later fork, which the cluster's records lack.
+    Ahead,
 }
 
 impl BackupItem {
-    pub fn to_tag(&self) -> String {
-        format!("orch-{}={}/{}/{}", self.kind, self.project, self.name, self.series)
+    pub fn to_tags(&self) -> Vec<String> {
+        let Self { kind, project, name, series, stamp } = self;
+        let mut tags = vec![format!("orch-{kind}={project}/{name}/{series}")];
+        tags.extend(stamp.as_ref().map(|stamp| format!("{STAMP_TAG}{name}/{}", stamp.to_tag())));
+        tags
+    }
+
+    /// The items of a snapshot with these tags.
+    pub fn from_tags(tags: &[&str]) -> Vec<Self> {
+        let stamps = tags.iter().filter_map(|tag| tag.strip_prefix(STAMP_TAG)?.split_once('/'));
+        let stamps = BTreeMap::from_iter(stamps);
+        let each = tags.iter().filter_map(|tag| Self::from_tag(tag)).map(|item| {
+            let stamp = stamps.get(item.name.as_str()).and_then(|text| DataStamp::from_tag(text));
+            Self { stamp: stamp.map(Box::new), ..item }
+        });
+        each.collect()
     }
 
     pub fn from_tag(tag: &str) -> Option<Self> {
@@ -48,7 +78,7 @@ impl BackupItem {
         let (name, series) = rest.split_once('/').filter(|(name, _)| is_volume_name(name))?;
         let kind = kind.parse().ok()?;
         let project = project.parse().ok()?;
-        Some(Self { kind, project, name: name.to_owned(), series: series.to_owned() })
+        Some(Self { kind, project, name: name.to_owned(), series: series.to_owned(), stamp: None })
     }
 }
 
@@ -258,5 +288,21 @@ impl BackupRetention {
             }
         }
         expired
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_item_gets_its_own_stamp_back_from_the_tags() {
+        let mut items = BackupItem::from_tags(&["orch-volume=p/a/1", "orch-volume=p/a.b/2"]);
+        let first = DataStamp::begin(None, u64::MAX, Timestamp(1));
+        items[1].stamp = Some(DataStamp::begin(Some(&first), 7, Timestamp(2)).into());
+        let tags = Vec::from_iter(items.iter().flat_map(BackupItem::to_tags));
+        let mut tags = Vec::from_iter(tags.iter().map(String::as_str));
+        tags.push("orch-stamp=a/3/damaged");
+        assert_eq!(BackupItem::from_tags(&tags), items);
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::model::backups::BackupId;
 use crate::model::name::NodeName;
+use crate::model::time::Timestamp;
 use crate::model::values::resources::ByteSize;
 use crate::scheduler::NodeRefusal;
 
@@ -41,11 +42,25 @@ pub enum RecoveryObstacle {
     SilentNode(NodeName),
     #[error("node {0} no longer lists it, which the cluster has not recorded yet; try again")]
     Unrecorded(NodeName),
-    #[error("another copy of it has snapshots that may be the right ones; choose with: {restore}")]
+    #[error("another copy of it has snapshots that may be the right ones; for its last: {restore}")]
     OtherSeries { restore: String },
     #[error(
+        "snapshot {id} of {} is of a later copy than the one that the cluster knows; to continue \
+         with that: {command}",
+        .at.to_rfc3339()
+    )]
+    LaterCopy { id: String, at: Timestamp, command: String },
+    #[error("all its snapshots have writes that were given up; for the last one: {restore}")]
+    OnlyUndone { restore: String },
+    #[error(
+        "its files of {} on {node} are older than its jobs last had, but no backup is newer; to \
+         continue with them: {reset}",
+        .at.to_rfc3339()
+    )]
+    NewerFiles { node: NodeName, at: Timestamp, reset: String },
+    #[error(
         "its newest snapshot {id} has no cluster's ID, and may be this cluster's or another's; \
-         choose it or an earlier one with: {restore}"
+         to take it: {restore}"
     )]
     UnknownWriter { id: String, restore: String },
     #[error("{why}; check that the target lists all files, or for older data: {restore}")]

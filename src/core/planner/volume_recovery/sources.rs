@@ -1,11 +1,13 @@
-//! Chooses the data of missing volumes: the newest, but one moment for those that were saved
-//! together.
+//! Chooses the data of missing volumes: the newest on the line of each record, but one moment for
+//! those that were saved together.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::missing::{MissingVolume, connected, replicas_of, volume_of};
 use super::{RecoveryObstacle, RepositoryContents, VolumeRecoveryInputs};
-use crate::model::backups::{BackupId, BackupItem, BackupScope, BackupSnapshot, CopyBackup};
+use crate::model::backups::{
+    BackupId, BackupItem, BackupScope, BackupSnapshot, CopyBackup, SnapshotPlace,
+};
 use crate::model::name::NodeName;
 use crate::model::time::Timestamp;
 use crate::model::volumes::moves::InactiveStatus;
@@ -159,7 +161,8 @@ impl<'i> SourceSearch<'i> {
         let RecoverySource::Snapshot { snapshot, item, .. } = source else { return false };
         let Some(known) = self.record(one) else { return false };
         let mut copies = self.state.volumes().get(&one.id).into_iter().flat_map(|it| &it.copies);
-        known.backup.as_ref().is_none_or(|last| last.is_followed_by(snapshot))
+        item.stamp.is_none()
+            && known.backup.as_ref().is_none_or(|last| last.is_followed_by(snapshot))
             && copies.any(|(copy, _)| {
                 *copy != one.copy
                     && copy.node.as_str() == snapshot.host
@@ -167,11 +170,90 @@ impl<'i> SourceSearch<'i> {
             })
     }
 
+    fn place(&self, one: &MissingVolume, source: &RecoverySource<'_>) -> SnapshotPlace {
+        match (self.record(one), source) {
+            (Some(known), RecoverySource::Snapshot { snapshot, item, .. }) => {
+                known.place_of(snapshot.at, item)
+            }
+            _ => SnapshotPlace::OnLine,
+        }
+    }
+
+    /// The last snapshot of its series that has writes which were given up.
+    fn last_undone(&self, one: &MissingVolume) -> Option<RecoverySource<'i>> {
+        let all = self.snapshots(one, self.record(one)?.series()).into_iter();
+        all.filter(|it| self.place(one, it) == SnapshotPlace::Undone).max_by_key(RecoverySource::at)
+    }
+
+    /// The command that restores a snapshot in its place. It overwrites nothing if a node is free.
+    fn restore_command(
+        &self,
+        one: &MissingVolume,
+        backup: &BackupId,
+        item: &BackupItem,
+        snapshot: &str,
+    ) -> String {
+        let named = one.id.copy(one.copy.number);
+        let nodes = std::iter::once(&one.copy.node).chain(self.inputs.nodes.keys());
+        let is_free = |node: &&NodeName| self.inputs.listed(node, &named).is_none();
+        let ready = Vec::from_iter(nodes.filter(|node| self.inputs.nodes.contains_key(*node)));
+        let place = match (ready.iter().copied().find(is_free), ready.first()) {
+            (Some(node), _) => format!(" --node {node}"),
+            (None, Some(node)) => format!(" --node {node} --replace"),
+            (None, None) => String::new(),
+        };
+        format!("{} {}{place} --snapshot {snapshot}", backup.command("restore"), item.name)
+    }
+
+    /// The last snapshot of a copy that has taken its place in writes which the cluster has lost.
+    fn later_copy(
+        &self,
+        one: &MissingVolume,
+        chosen: Option<&RecoverySource<'_>>,
+    ) -> Option<RecoveryObstacle> {
+        let known = self.record(one)?;
+        let since = known.recorded_stamp()?.at;
+        let volume = self.state.volumes().get(&one.id)?;
+        let mut spares = Vec::from_iter(volume.kept_copies());
+        spares.retain(|(copy, _)| **copy != one.copy && !volume.is_assigned(copy));
+        let present = |source: &RecoverySource<'_>| {
+            let RecoverySource::Snapshot { snapshot, item, .. } = source else { return None };
+            spares.iter().map(|(copy, _)| *copy).find(|copy| {
+                copy.node.as_str() == snapshot.host
+                    && one.id.copy_name(copy.number) == item.name
+                    && !self.state.copy_status(volume, copy).is_gone()
+            })
+        };
+        let mut all = self.snapshots(one, known.series());
+        // A later one on the line is taken, unless its copy is still there, with further writes.
+        all.retain(|it| {
+            self.place(one, it) == SnapshotPlace::Ahead
+                || (!self.is_of_other_copy(one, it) && present(it).is_some())
+        });
+        for series in spares.iter().filter_map(|(_, spare)| spare.series()) {
+            if Some(series) != known.series() {
+                all.extend(self.snapshots(one, Some(series)));
+            }
+        }
+        all.retain(|it| !it.is_unused() && since < it.at());
+        let last = all.into_iter().max_by_key(RecoverySource::at)?;
+        let RecoverySource::Snapshot { backup, snapshot, item } = &last else { return None };
+        if chosen.is_some_and(|own| snapshot.at < own.at()) {
+            return None;
+        }
+        let id = snapshot.short_id().to_owned();
+        let command = match present(&last) {
+            Some(copy) => self.state.use_command(&one.id.copy(copy.number), copy.node.as_str()),
+            None => self.restore_command(one, backup, item, &id),
+        };
+        Some(RecoveryObstacle::LaterCopy { id, at: snapshot.at, command })
+    }
+
     fn offers(&self, one: &MissingVolume) -> Vec<RecoverySource<'i>> {
         let series = self.record(one).and_then(VolumeCopy::series);
         let mut all = self.snapshots(one, series);
         all.retain(|it| (series.is_some() || !it.is_unused()) && !self.is_of_other_copy(one, it));
-        all.retain(|it| !self.record(one).is_some_and(|known| known.has_undone(it.at())));
+        all.retain(|it| self.place(one, it) == SnapshotPlace::OnLine);
         let table = self.state.volumes();
         let Some(volume) = table.get(&one.id) else { return all };
         // With the copies of several replicas, only a move shows which one an old copy belongs to.
@@ -235,9 +317,8 @@ impl<'i> SourceSearch<'i> {
         for (backup, all) in &self.inputs.unattributed {
             for snapshot in all.iter().filter(|it| chosen.is_none_or(|own| own.at() < it.at)) {
                 if let Some(item) = snapshot.items.iter().find(is_wanted) {
-                    let command = backup.command("restore");
-                    let restore = format!("{command} {} --node NODE --snapshot ID", item.name);
                     let id = snapshot.short_id().to_owned();
+                    let restore = self.restore_command(one, backup, item, &id);
                     return Some(RecoveryObstacle::UnknownWriter { id, restore });
                 }
             }
@@ -289,7 +370,8 @@ impl<'i> SourceSearch<'i> {
                 None => is_withheld |= may_have,
             }
         }
-        if let Some(obstacle) = self.unattributed(one, chosen.as_ref()) {
+        let unattributed = self.unattributed(one, chosen.as_ref());
+        if let Some(obstacle) = unattributed.or_else(|| self.later_copy(one, chosen.as_ref())) {
             return Err(obstacle);
         }
         let has_series = self.record(one).and_then(VolumeCopy::series).is_some();
@@ -299,7 +381,7 @@ impl<'i> SourceSearch<'i> {
             chosen.iter().filter(|it| it.is_unused() && last.is_none_or(|last| last.at < it.at()));
         let used = others.iter().filter(|it| chosen.is_none() || !it.is_unused());
         for other in left.chain(used) {
-            let RecoverySource::Snapshot { backup, item, .. } = other else { continue };
+            let RecoverySource::Snapshot { backup, snapshot, item } = other else { continue };
             let is_in_doubt = match &chosen {
                 None => true,
                 Some(_) if other.is_unused() => true,
@@ -310,26 +392,35 @@ impl<'i> SourceSearch<'i> {
                 Some(own) => own.at() < other.at(),
             };
             if is_in_doubt {
-                let restore = format!("{} {} --snapshot ID", backup.command("restore"), item.name);
+                let restore = self.restore_command(one, backup, item, snapshot.short_id());
                 return Err(RecoveryObstacle::OtherSeries { restore });
             }
         }
-        let Some(chosen) = chosen else {
-            if is_withheld {
-                return Err(RecoveryObstacle::WithheldRepository);
-            }
-            let name = one.name();
-            let reset =
-                format!("orch volume reset {name} --node {} -p {}", one.copy.node, one.project);
-            return Err(self.spare_copy(one).unwrap_or(RecoveryObstacle::NoSource { reset }));
-        };
-        if is_withheld
-            && last.is_some_and(|last| {
-                last.at > chosen.at() && !self.inputs.repositories.contains_key(&last.backup)
+        let may_be_better = chosen.as_ref().is_none_or(|own| {
+            last.is_some_and(|last| {
+                last.at > own.at() && !self.inputs.repositories.contains_key(&last.backup)
             })
-        {
+        });
+        if is_withheld && may_be_better {
             return Err(RecoveryObstacle::WithheldRepository);
         }
+        let node = &one.copy.node;
+        let reset = format!("orch volume reset {} --node {node} -p {}", one.name(), one.project);
+        if let Some((at, _)) = self.record(one).and_then(VolumeCopy::stamp_gap)
+            && self.inputs.listed(node, &one.id.copy(one.copy.number)).is_some()
+            && chosen.as_ref().is_none_or(|own| own.at() <= at)
+        {
+            return Err(RecoveryObstacle::NewerFiles { node: node.clone(), at, reset });
+        }
+        let Some(chosen) = chosen else {
+            return Err(self.spare_copy(one).unwrap_or_else(|| match self.last_undone(one) {
+                Some(RecoverySource::Snapshot { backup, snapshot, item }) => {
+                    let restore = self.restore_command(one, backup, item, snapshot.short_id());
+                    RecoveryObstacle::OnlyUndone { restore }
+                }
+                _ => RecoveryObstacle::NoSource { reset },
+            }));
+        };
         if let Some(node) = chosen.node().filter(|node| !self.inputs.nodes.contains_key(*node)) {
             return Err(RecoveryObstacle::SilentNode(node.clone()));
         }
@@ -338,9 +429,7 @@ impl<'i> SourceSearch<'i> {
                 && last.is_kept(self.state.stamp().at)
                 && self.inputs.repositories.contains_key(&last.backup)
             {
-                let command = backup.command("restore");
-                let id = snapshot.short_id();
-                let restore = format!("{command} {} --node NODE --snapshot {id}", item.name);
+                let restore = self.restore_command(one, backup, item, snapshot.short_id());
                 let why = last.describe_unlisted();
                 return Err(RecoveryObstacle::UnlistedSnapshot { why, restore });
             }
@@ -349,9 +438,7 @@ impl<'i> SourceSearch<'i> {
                 && let Some(loss) = losses.iter().find(|loss| loss.series == item.series)
                 && loss.at < snapshot.at
             {
-                let command = backup.command("restore");
-                let restore =
-                    format!("{command} {} --node NODE --snapshot {}", item.name, loss.snapshot);
+                let restore = self.restore_command(one, backup, item, &loss.snapshot);
                 return Err(RecoveryObstacle::OpenLoss { loss: loss.to_string(), restore });
             }
             let is_in_snapshot = |known: &VolumeCopy| {
@@ -426,16 +513,18 @@ impl<'i> SourceSearch<'i> {
             texts.push("it is live or excluded, so other volumes are of another time".to_owned());
         }
         texts.extend(self.spare_copy(one).map(|spare| spare.to_string()));
-        if one.is_recorded && one.saved_at.is_none() && self.state.node(&one.copy.node).is_some() {
+        if self.record(one).is_some_and(|known| known.stamp_gap().is_none())
+            && one.saved_at.is_none()
+            && self.state.node(&one.copy.node).is_some()
+        {
             let node = &one.copy.node;
             texts.push(format!("if its disk is only not mounted on {node}, mount that instead"));
         }
-        let known = self.record(one);
-        let of_copy = self.snapshots(one, known.and_then(VolumeCopy::series));
-        let undone = of_copy.iter().find(|it| known.is_some_and(|known| known.has_undone(it.at())));
-        if let Some(RecoverySource::Snapshot { snapshot, .. }) = undone {
+        if let Some(RecoverySource::Snapshot { snapshot, .. }) = self.last_undone(one)
+            && chosen.at() < snapshot.at
+        {
             let id = snapshot.short_id();
-            texts.push(format!("snapshot {id} is later, but a restore has undone its writes"));
+            texts.push(format!("snapshot {id} is later, but its writes were given up"));
         }
         let name = one.name();
         self.warnings.extend(texts.into_iter().map(|text| format!("volume {name}: {text}")));

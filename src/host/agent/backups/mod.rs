@@ -82,8 +82,8 @@ impl AgentSession {
         let work = tokio::spawn(async move {
             match volumes {
                 VolumeStep::None => worker.run().await,
-                VolumeStep::Save { identities, max_pause } => {
-                    save::run(&session, worker, identities, max_pause).await
+                VolumeStep::Save { identities, max_pause, stamps } => {
+                    save::run(&session, worker, identities, stamps, max_pause).await
                 }
                 VolumeStep::Restore { name, project, may_replace } => {
                     restore::run(&session, worker, (name, project), may_replace).await

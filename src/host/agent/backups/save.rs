@@ -1,6 +1,7 @@
 //! Saves volumes as they are at one moment. Their tasks are paused only for the last pass of a local
 //! copy, and for a backup never for longer than the leader says.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::sync::Arc;
@@ -23,9 +24,13 @@ use crate::agent::volumes::pause_guard::pause_timeout;
 use crate::agent::volumes::simulated::SimulatedVolumes;
 use crate::agent::volumes::staging::exchanged_volume;
 use crate::agent::volumes::store::{VolumeStore, blocking};
+use crate::agent::volumes::writer_probe::CopyContents;
+use crate::agent::volumes::{database_files, stamps};
 use crate::env::fault;
-use crate::model::backups::BackupItemKind;
+use crate::model::backups::{BackupItemKind, unsaved_text};
+use crate::model::reason::search;
 use crate::model::time::Millis;
+use crate::model::volumes::stamp::{DataStamp, StampRecord};
 use crate::model::volumes::volume::VolumeIdentity;
 use crate::rpc::AgentErrorCode;
 use crate::rpc::backup::{WorkerReply, WorkerTask};
@@ -41,6 +46,8 @@ struct VolumeGroup<'g> {
     /// In order.
     names: Vec<String>,
     identities: Vec<VolumeIdentity>,
+    /// The records of their stamps, by name.
+    stamps: BTreeMap<String, DataStamp>,
     is_process: bool,
     cancel: CancellationToken,
     simulated: Option<Arc<dyn SimulatedVolumes>>,
@@ -50,6 +57,7 @@ pub(super) async fn run(
     session: &AgentSession,
     mut worker: PendingWorker,
     identities: Vec<VolumeIdentity>,
+    stamps: BTreeMap<String, DataStamp>,
     max_pause: Option<Millis>,
 ) -> Result<WorkerReply, SessionFailure> {
     let top = local_copy::new_path(&session.volume_access().await?.data_dir);
@@ -64,6 +72,7 @@ pub(super) async fn run(
             session,
             names,
             identities,
+            stamps,
             is_process,
             cancel: CancellationToken::new(),
             simulated: simulated.clone(),
@@ -76,8 +85,12 @@ pub(super) async fn run(
             return Ok(reply);
         };
         let pause = tokio::select! {
-            pause = group.copy(&top, directories, Some(max_pause)) => pause?,
-            never = group.cancel_with(&worker.output) => never,
+            pause = group.copy(&top, directories, Some(max_pause)) => pause,
+            never = group.cancel_with(&worker.output) => Ok(never),
+        };
+        let pause = match pause {
+            Ok(pause) => pause,
+            Err(failure) => return Err(group.with_safe_remedy(failure).await),
         };
         // A disk may have been unmounted during the last pass.
         group.directories().await?;
@@ -123,6 +136,7 @@ impl VolumeCopy {
             session,
             names: vec![name.to_owned()],
             identities: vec![VolumeIdentity(found.identity)],
+            stamps: BTreeMap::new(),
             is_process,
             cancel: CancellationToken::new(),
             simulated: None,
@@ -199,19 +213,43 @@ impl VolumeGroup<'_> {
         let mut directories = Vec::new();
         for (name, expected) in self.names.iter().zip(&self.identities) {
             let found = exchanged_volume(runtime, &access.owner, name).await?;
-            if found.is_none_or(|it| {
-                it.has_driver || expected.differs_from(&VolumeIdentity(it.identity))
-            }) {
-                return Err(failed(format!(
+            let replaced = || {
+                failed(format!(
                     "missing or replaced; if a disk of it is not mounted, mount that; see: orch \
                      volume status {name}"
-                )));
+                ))
+            };
+            let found = found.filter(|it| {
+                !it.has_driver && !expected.differs_from(&VolumeIdentity(it.identity.clone()))
+            });
+            let found = found.ok_or_else(replaced)?;
+            if let Some(stamp) = self.stamps.get(name)
+                && let record = StampRecord::written(stamp.clone())
+                && let Some(other) = stamps::mismatch(runtime, &found, Some(&record)).await?
+            {
+                let found = other.stamp().ok_or_else(replaced)?;
+                return Err(failed(unsaved_text(name, found, stamp)));
             }
             if self.simulated.is_none() {
                 directories.push(store.directory(Some(name)).await?.path);
             }
         }
         Ok(directories)
+    }
+
+    /// Drops the advice to save without a pause, if that would tear a database.
+    async fn with_safe_remedy(&self, failure: SessionFailure) -> SessionFailure {
+        let advice = search::before_live_advice(&failure.1);
+        let Some((cause, _)) = advice.and_then(|text| text.rsplit_once(", or ")) else {
+            return failure;
+        };
+        for path in self.directories().await.unwrap_or_default() {
+            let found = blocking(move || database_files::search(&path, Path::new(""))).await;
+            if let Ok(CopyContents::Database(_)) = found {
+                return SessionFailure(failure.0, cause.to_owned());
+            }
+        }
+        failure
     }
 
     /// Replaces the directories with their copies, which lack the last pass.

@@ -4,7 +4,7 @@
 mod queue;
 mod volumes;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -17,17 +17,18 @@ use crate::consensus::ProposeError;
 use crate::limits::{BACKUP_ERRORS_KEPT, BACKUP_TEXT_BYTES_MAX};
 use crate::model::backups::{
     BackupItem, BackupItemKind, BackupPlan, BackupReport, BackupScope, BackupSnapshot,
-    BackupTarget, ChangedFiles, CopyBackup, VolumeException,
+    BackupTarget, ChangedFiles, CopyBackup, VolumeException, unsaved_text,
 };
 use crate::model::name::{NodeName, ProjectName};
 use crate::model::projects::ownership::{ClusterName, NameKind};
 use crate::model::time::Millis;
+use crate::model::volumes::stamp::FoundStamp;
 use crate::rpc::backup::{VolumeStep, WorkerProgress, WorkerReply, WorkerTask};
 use crate::rpc::v1::VolumeRequest;
 use crate::secrets::vault::VaultError;
 use crate::state::Rejected;
 use crate::state::backups::{BackupAction, BackupSource};
-use crate::state::volumes::{ListedMark, SavedCopy};
+use crate::state::volumes::{ListedMark, SavedCopy, VolumeCopy};
 use crate::volumes::{found_volume, list};
 
 /// The time after the deadline in which the snapshots of the saved volumes can still expire.
@@ -72,7 +73,7 @@ enum BackupRunError {
     Expiry(#[from] BackupExpiryError),
     #[error("timed out after {limit} waiting for {unfinished}; check that, or raise --timeout")]
     Timeout { limit: Millis, unfinished: String },
-    /// An agent's error, with the remedy for one volume.
+    /// An error that has the remedy for one volume.
     #[error("{0}")]
     WithRemedy(String),
 }
@@ -229,6 +230,7 @@ impl BackupAttempt<'_> {
             project: self.plan.id.project.clone(),
             name: "cluster".to_owned(),
             series: series.clone(),
+            stamp: None,
         });
         let file = vault.consensus().env().offload.run(move || {
             let mut file = Vec::new();
@@ -302,7 +304,7 @@ impl BackupAttempt<'_> {
             ..VolumeRequest::default()
         };
         let listed = list(&self.repository, &copy.node, request).await?;
-        let lost = BackupRunError::CopyLost { restore, volume: name };
+        let lost = BackupRunError::CopyLost { restore, volume: name.clone() };
         let Some(found) = listed.into_iter().find(|one| one.process == volume.is_process) else {
             return if is_unused { Ok(None) } else { Err(lost) };
         };
@@ -319,8 +321,18 @@ impl BackupAttempt<'_> {
         // The record learns of an older data directory only at the node's next listing.
         let marks = found.marks.as_ref();
         let mark = marks.and_then(|marks| state.compare_marks(volume, copy, &marks.times));
+        let stamp = found.found_stamp();
+        let lacks_writes = record.is_lacking_in(stamp.as_ref());
+        if let Some((own, last)) =
+            stamp.as_ref().and_then(FoundStamp::stamp).zip(record.recorded_stamp())
+            && lacks_writes
+            && !is_unused
+        {
+            return Err(BackupRunError::WithRemedy(unsaved_text(&name, own, last)));
+        }
         let identity = found_volume(found, project.clone()).identity;
-        if record.is_replaced_by(&identity) || mark == Some(ListedMark::RolledBack) {
+        if lacks_writes || record.is_replaced_by(&identity) || mark == Some(ListedMark::RolledBack)
+        {
             return if is_unused { Ok(None) } else { Err(lost) };
         }
         let known = state.volumes().get(volume).and_then(|one| one.series_to_save(copy));
@@ -342,6 +354,7 @@ impl BackupAttempt<'_> {
         let node = &group[0].copy.node;
         let mut snapshot = self.new_snapshot(node.as_str());
         let mut saved = Vec::new();
+        let mut stamps = BTreeMap::new();
         for source in group {
             let Some(one) = self.inspect(source, &snapshot).await? else { continue };
             let kind = if source.volume.is_process {
@@ -356,7 +369,11 @@ impl BackupAttempt<'_> {
                 source.writers.is_empty() && volume.is_some_and(|it| it.is_unused(&source.copy));
             let project = source.project.clone();
             let series = one.backup.series.clone();
-            snapshot.items.push(BackupItem { kind, project, name: source.name(), series });
+            let record = volume.and_then(|it| it.copies.get(&source.copy));
+            let expected = record.and_then(VolumeCopy::expected_stamp);
+            stamps.extend(expected.map(|stamp| (source.name(), *stamp)));
+            let stamp = record.and_then(VolumeCopy::recorded_stamp).cloned().map(Box::new);
+            snapshot.items.push(BackupItem { kind, project, name: source.name(), series, stamp });
             saved.push(one);
         }
         if saved.is_empty() {
@@ -367,7 +384,7 @@ impl BackupAttempt<'_> {
         let is_live = spec.has_exception(&group[0].volume.name, VolumeException::Live);
         let max_pause = if is_live { None } else { spec.max_pause };
         snapshot.may_be_torn = max_pause.is_none();
-        let step = VolumeStep::Save { identities, max_pause };
+        let step = VolumeStep::Save { identities, max_pause, stamps };
         let task = WorkerTask::SaveVolumes(snapshot, Vec::new());
         let mut reply = self.repository.run_reporting(task, Some((node, step)), progress).await?;
         self.count_written(&reply).await?;

@@ -8,13 +8,14 @@ use super::checks::conflict;
 use super::fence::is_in_move;
 use super::record::{
     OperationFault, OperationKind, OperationOrder, OperationPhase, OperationProgress,
-    OperationRecord, OperationResult, OperationVolume, OperationVolumeStatus,
+    OperationRecord, OperationResult, OperationSource, OperationVolume, OperationVolumeStatus,
 };
 use crate::limits::{MESSAGE_BYTES_MAX, UNREAD_PATH_BYTES_MAX, UNREAD_PATHS_KEPT};
 use crate::model::name::NodeName;
 use crate::model::values::work;
 use crate::model::volumes::volume::VolumeEvent;
 use crate::state::allocations::truncate;
+use crate::state::format::Rule;
 use crate::state::machine::cost;
 use crate::state::volumes::{CopyId, VolumeChange};
 use crate::state::{ApplyContext, Command, Event, Rejected, Reply, State};
@@ -157,12 +158,22 @@ impl ApplyContext<'_> {
                     self.record_unrecovered(order, part);
                 }
             }
+            let mut order = order.clone();
+            let is_upload = order.kind == OperationKind::Upload;
+            for part in &mut order.volumes {
+                // Servers of an earlier release would store the order without it.
+                if let Some(OperationSource::Snapshot(from)) = &mut part.source
+                    && !self.state.has(Rule::DataStamps)
+                {
+                    from.item.stamp = None;
+                }
+            }
             self.state.volumes.operations.last += 1;
             let one = OperationRecord {
                 id: self.state.volumes.operations.last,
-                order: order.clone(),
+                order,
                 phase: OperationPhase::Running,
-                attempt: u64::from(order.kind == OperationKind::Upload),
+                attempt: u64::from(is_upload),
                 progress: OperationProgress::default(),
                 error: None,
                 fault: None,

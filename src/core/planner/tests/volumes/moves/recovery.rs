@@ -6,8 +6,12 @@ use crate::model::backups::{
     BackupId, BackupItem, BackupItemKind, BackupSnapshot, BackupSpec, CopyBackup,
 };
 use crate::model::values::raw_bytes::RawBytes;
+use crate::model::volumes::stamp::DataStamp;
 use crate::state::backups::BackupAction;
-use crate::state::volumes::{AnonymousMount, OperationChange, OperationSource, OperationStep};
+use crate::state::volumes::{
+    AnonymousMount, OperationChange, OperationOrder, OperationResult, OperationSource,
+    OperationStep, SavedCopy, VolumeCopy,
+};
 use crate::volume_recovery::{
     NodeInventory, NodeInventoryVolume, RecoveryObstacle, RecoveryOutcome, RepositoryContents,
     VolumeRecoveryInputs, VolumeRecoveryScope, plan_recovery,
@@ -24,6 +28,7 @@ fn saved(id: &str, at: Timestamp, volumes: &[(&str, &str)]) -> BackupSnapshot {
         project: Default::default(),
         name: (*name).to_owned(),
         series: (*series).to_owned(),
+        stamp: None,
     });
     let items = items.collect();
     BackupSnapshot {
@@ -488,4 +493,165 @@ fn a_retry_takes_no_further_name_because_of_a_discarded_copy() {
     }
     let lines = site.recovery_lines(&inputs);
     assert!(lines[0].contains("still removing a discarded copy"), "{lines:?}");
+}
+
+impl Site {
+    fn record_on(&self, node: &str) -> VolumeCopy {
+        self.cluster.state.volumes().get(&data()).unwrap().copies[&on(node)].clone()
+    }
+
+    fn list_stamp(&mut self, node: &str, found: DataStamp) {
+        let state = &self.cluster.state;
+        let stamp = Some(FoundStamp::Stamp(found));
+        let listing = VolumeListing {
+            node: on(node).node,
+            agent_id: state.node(&on(node).node).unwrap().agent_id,
+            since: state.stamp().index,
+            has_containers: true,
+            has_processes: true,
+            volumes: vec![FoundVolume { stamp, ..self.found(&on(node)) }],
+        };
+        self.cluster.apply(VolumeChange::Listed(listing).into());
+    }
+
+    /// Lets the agent write or raise the stamp of its copy, as the leader orders.
+    fn rise(&mut self, node: &str) -> DataStamp {
+        self.cluster.now = self.cluster.now + Millis(1000);
+        let order = self.cluster.state.stamp_orders(&on(node).node, self.cluster.now).remove(0);
+        let found = self.record_on(node).expected_stamp().map(|stamp| FoundStamp::Stamp(*stamp));
+        let next = order.action.next(&found.unwrap_or(NO_STAMP)).unwrap();
+        self.list_stamp(node, next.clone());
+        next
+    }
+
+    /// A run of the backup after a rise.
+    fn back_up(&mut self, id: &str, node: &str) -> BackupSnapshot {
+        let stamp = self.rise(node);
+        let at = stamp.at + Millis(1);
+        let state = &self.cluster.state;
+        let series = state.volumes().get(&data()).unwrap().series_to_save(&on(node)).unwrap();
+        let mut snapshot = saved(id, at, &[("data", &series)]);
+        snapshot.host = node.into();
+        snapshot.items[0].stamp = Some(stamp.into());
+        let run = state.backup_plans().get(&nightly()).unwrap().running().unwrap().id;
+        let backup = CopyBackup { backup: nightly(), series, at, is_restored: false };
+        let identity = self.disks[&on(node)].clone();
+        let saved = vec![SavedCopy { volume: data(), copy: on(node), identity, backup }];
+        let report =
+            BackupAction::Report { run, report: Default::default(), saved, has_ended: false };
+        self.cluster.apply(report.on(&nightly()));
+        self.cluster.now = self.cluster.now + Millis(1000);
+        snapshot
+    }
+
+    /// Carries out the plan, with its volume on `node`.
+    fn recover_to(&mut self, node: &str, snapshots: &[&BackupSnapshot]) {
+        let inputs = self.recovery_inputs(snapshots.iter().copied().cloned().collect());
+        let scope = VolumeRecoveryScope { node: Some(on(node).node), ..Default::default() };
+        let plan = plan_recovery(&self.cluster.state, &scope, &inputs).unwrap();
+        self.complete_recovery(plan.orders);
+    }
+
+    fn complete_recovery(&mut self, orders: Vec<OperationOrder>) {
+        let copy = CopyId { node: orders[0].node.clone(), number: 0 };
+        assert!(self.cluster.ask(OperationChange::Start(orders).into()));
+        self.make(&copy);
+        let result = OperationResult { found: Some(self.found(&copy)), ..Default::default() };
+        for step in [OperationStep::Begin(0), OperationStep::Written(0, result.into())] {
+            let change = step.of(self.cluster.state.volumes().operations().next_back().unwrap());
+            assert!(self.cluster.ask(change.into()));
+        }
+        self.settle();
+    }
+
+    #[track_caller]
+    fn assert_recovery(&self, snapshots: &[&BackupSnapshot], words: &str) {
+        let inputs = self.recovery_inputs(snapshots.iter().copied().cloned().collect());
+        let lines = self.recovery_lines(&inputs);
+        assert!(lines[0].contains(words), "{lines:?}");
+    }
+}
+
+#[test]
+fn a_restored_copy_continues_its_snapshot_and_not_the_writes_that_it_has_replaced() {
+    let mut site = Site::with_backup().running_db();
+    let good = site.back_up("good", "n0");
+    let damaged = site.back_up("damaged", "n0");
+    site.discard_host("n0");
+    let inputs = site.recovery_inputs(vec![damaged.clone(), good.clone()]);
+    let scope = VolumeRecoveryScope { node: Some(on("n1").node), ..Default::default() };
+    let mut orders = plan_recovery(&site.cluster.state, &scope, &inputs).unwrap().orders;
+    let Some(OperationSource::Snapshot(from)) = &mut orders[0].volumes[0].source else { panic!() };
+    from.at = good.at;
+    from.item = good.items[0].clone();
+    site.complete_recovery(orders);
+    // From here on, only the stamps show what was undone.
+    let next = site.back_up("next", "n1");
+    site.discard_host("n1");
+    let ahead_of_its_time = BackupSnapshot { at: next.at + Millis(1), ..damaged.clone() };
+    site.assert_recovery(&[&ahead_of_its_time, &next, &good], "next to");
+    site.assert_recovery(&[&damaged], "given up; for the last one: orch backup restore nightly");
+}
+
+#[test]
+fn a_later_copy_that_recovered_servers_lack_is_named() {
+    let mut site = Site::with_backup().running_db();
+    let old = site.back_up("old", "n0");
+    site.rise("n0");
+    site.discard_host("n0");
+    let known = site.cluster.state.clone();
+    site.recover_to("n1", &[&old]);
+    let new = site.back_up("new", "n1");
+    site.cluster.state = known;
+    site.cluster.view = Default::default();
+    let mut inputs = site.recovery_inputs(vec![new.clone(), old.clone()]);
+    inputs.nodes.remove(&on("n1").node);
+    let line = site.recovery_lines(&inputs).remove(0);
+    assert!(line.ends_with("orch backup restore nightly data --node n2 --snapshot new"), "{line}");
+
+    // The copy itself has further writes, also if it has begun another series.
+    site.list(&on("n1").node);
+    let mut apart = new.clone();
+    apart.items[0].series = site.record_on("n1").series().unwrap().to_owned();
+    for later in [&new, &apart] {
+        site.assert_recovery(&[later, &old], "continue with that: orch volume use data --node n1");
+    }
+}
+
+#[test]
+fn a_returned_copy_that_is_chosen_keeps_its_own_snapshots() {
+    let mut site = Site::with_backup().running_db();
+    let own = site.back_up("own", "n0");
+    site.rise("n0");
+    site.discard_host("n0");
+    site.recover_to("n1", &[&own]);
+    let rejected = site.back_up("rejected", "n1");
+    site.register("n0", 1);
+    site.settle();
+    site.choose("n0");
+    site.settle();
+    site.rise("n0");
+    assert_eq!(site.record_on("n0").backup.unwrap().at, own.at);
+    site.discard_host("n0");
+    site.assert_recovery(&[&rejected, &own], "own to");
+    site.recover_to("n2", &[&rejected, &own]);
+    assert_eq!(site.record_on("n2").backup.unwrap().at, own.at);
+}
+
+#[test]
+fn a_reverted_disk_gets_its_backup_only_if_that_is_newer() {
+    for (is_saved_later, remedy, planned) in [
+        (true, "orch volume recover", "s to n"),
+        (false, "orch volume reset", "to continue with them: orch volume reset data --node n0"),
+    ] {
+        let mut site = Site::with_backup().running_db();
+        let early = site.back_up("s", "n0");
+        let reverted = site.rise("n0");
+        let last = if is_saved_later { site.back_up("s", "n0") } else { early };
+        site.rise("n0");
+        site.list_stamp("n0", reverted);
+        let wait = site.cluster.state.data_node(&db("n0").id(), &db("n0"), 0).unwrap_err();
+        assert!(wait.to_string().contains(remedy), "{wait}");
+        site.assert_recovery(&[&last], planned);
+    }
 }
