@@ -84,7 +84,9 @@ pub(super) fn plan(pass: &mut Pass<'_>, id: &JobId, job: &Job) {
         let project = pass.state.projects().get(&id.project);
         project.is_some_and(|project| project.state == ProjectState::Completed)
     };
-    let done = may_go && !is_needed() && !is_kept();
+    // Nothing else would show which node has its data.
+    let has_data = || pass.state.data_homes(job).next().is_some();
+    let done = may_go && !is_needed() && !is_kept() && !has_data();
     let jobs = if (job.purged || done) && live == 0 { vec![id.clone()] } else { Vec::new() };
     if allocs.is_empty() && jobs.is_empty() {
         return;
@@ -174,7 +176,8 @@ fn expire_nodes(pass: &mut Pass<'_>) {
         let jobs =
             state.jobs().filter(|(_, job)| !job.homes.is_empty() && state.keeps_homes(job.spec()));
         let homes = jobs.flat_map(|(_, job)| job.homes.values());
-        let reported = state.jobs().flat_map(|(id, job)| state.data_homes(id, job));
+        let reported = state.jobs().flat_map(|(_, job)| state.data_homes(job));
+        let reported = reported.chain(state.purged_homes().map(|(_, index, home)| (index, home)));
         homes.chain(reported.map(|(_, home)| &home.node)).for_each(|home| {
             gone.remove(home);
         });

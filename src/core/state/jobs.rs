@@ -74,7 +74,7 @@ pub struct Job {
     /// The node with the data of each replica, if the job has named volumes.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub homes: OrdMap<u32, NodeName>,
-    /// The node with the anonymous volumes of each replica of a Compose service.
+    /// The node with the anonymous volumes of each replica; in a job file, of those with data.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub volume_nodes: OrdMap<u32, NodeName>,
     /// The host paths and anonymous volumes in which agents have found the data of each replica.
@@ -116,8 +116,8 @@ pub struct Job {
     /// The databases that agents have found since it was last started, by the name of the volume.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub databases: OrdMap<String, DatabaseKind>,
-    /// Whether its order depends on its data in paths of the host: it has had such data under
-    /// `Rule::HostData`.
+    /// Whether its order depends on its data in paths of the host, or on its image's volumes:
+    /// it has had such a version under `Rule::HostData`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub guards_host_data: bool,
     /// It is a migration that was stopped by its removal, so that its started runs continue.
@@ -127,6 +127,9 @@ pub struct Job {
     pub created_at: Timestamp,
     /// The last change by a user.
     pub changed_at: Timestamp,
+    /// The directories that are created for it, and that agents have found on a network file system.
+    #[serde(default, skip_serializing_if = "std::collections::BTreeSet::is_empty")]
+    pub shared_paths: std::collections::BTreeSet<String>,
 }
 
 /// One version of a job.
@@ -461,7 +464,9 @@ impl ApplyContext<'_> {
                 finishes_runs: false,
                 created_at: at,
                 changed_at: at,
+                shared_paths: Default::default(),
             };
+            self.resume_purged_data(&mut job, spec);
             self.state.pin_pushed(&mut job, pushed);
             let change = JobChange::Created;
             self.emit(Event::JobChanged { job: id.clone(), version: 1, change });
@@ -519,6 +524,7 @@ impl ApplyContext<'_> {
         let spec = if is_earlier { self.claim_names(spec) } else { spec };
         if job.purged {
             job.exceptions = None;
+            self.resume_purged_data(job, &spec);
         }
         if job.stopped && self.state.has(Rule::StoppedSchedules) {
             self.state.runs.clear_planned_of(id);

@@ -87,6 +87,7 @@ macro_rules! with_tables {
             restore_pause: crate::snapshots::restore_pause::RestorePauseTable => RestorePause,
             releases: crate::deployments::releases::ReleaseTable => Release,
             pushed_images: crate::images::PushedImages => PushedImage,
+            purged_data: crate::volumes::PurgedDataTable => PurgedData,
         }
     };
 }

@@ -132,7 +132,6 @@ fn plans_are_short(cluster: &Cluster) {
         "kept in a named volume of the project: ./media, ./static\n",
         "+ volumes: four_data:/var/lib/postgresql/data\n",
         "avoid with restart: \"no\" (redis, worker)",
-        "order: start-first } }, if two containers may write to its volumes at once (web)",
     ]);
     assert!(plan.stdout.lines().chain(plan.stderr.lines()).count() < 40, "{plan}");
     let wide = cluster.orch(&["plan", &file, "--send-files", "-o", "wide"]).ok();

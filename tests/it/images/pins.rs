@@ -33,12 +33,10 @@ fn a_rebuild_replaces_compose_services_and_a_revert_has_the_old_image() {
     let job = cluster.job_file(&format!(
         "job: web\nreplicas: 1\nimage: {name}\nnetwork_mode: none\nupdate: {{ min_healthy: 0s }}\n"
     ));
-    let warning = "declares a volume at /data, which is not kept";
-    cluster.orch(&["plan", &job]).ok().says(&[warning]);
     cluster.orch(&["run", "--detach", &job]).ok();
     run(&cluster, &file).ok();
     cluster.wait_healthy("web", 1);
-    cluster.orch(&["status", "web"]).ok().says(&[warning, &first[7..19]]);
+    cluster.orch(&["status", "web"]).ok().says(&[&first[7..19]]);
     cluster.orch(&["plan", &file]).ok().says(&["app: no changes"]);
 
     let second = image.build(&["ENV CODE=2"]);

@@ -1,4 +1,4 @@
-//! The anonymous volumes of Compose services.
+//! The anonymous volumes of Compose services, and those that the images of job files declare.
 
 use serde_json::Value;
 
@@ -9,16 +9,13 @@ use crate::support::docker::{docker, inspect, wait_for_removal};
 
 const CHECK: &str = "HEALTHCHECK --interval=1s CMD true";
 
-fn wait_for_volume_removal(container: &Value) {
-    let mounts = container["Mounts"].as_array().unwrap();
-    assert!(!mounts.is_empty());
-    for name in mounts.iter().map(|mount| mount["Name"].as_str().unwrap()) {
-        wait_for_removal(&format!("/volumes/{name}"));
-    }
+fn volume_at<'c>(container: &'c Value, target: &str) -> &'c str {
+    let mut mounts = container["Mounts"].as_array().unwrap().iter();
+    mounts.find(|mount| mount["Destination"] == target).unwrap()["Name"].as_str().unwrap()
 }
 
 #[test]
-fn each_replica_keeps_them_until_a_purge() {
+fn each_replica_keeps_them_also_over_a_purge() {
     let image = BuiltImage::with_stop_signal("SIGUSR1");
     let cluster = Cluster::single("docker");
     image.build(&["VOLUME /data", CHECK]);
@@ -32,7 +29,7 @@ fn each_replica_keeps_them_until_a_purge() {
     healthcheck: {{ test: test -e /up }}
     deploy: {{ replicas: 2, update_config: {{ parallelism: 2 }} }}
     network_mode: none
-    volumes: [/own/]
+    volumes: [/own/, /tmp/scratch]
     environment: {{ A: {value} }}
 ",
                 image.name
@@ -41,7 +38,7 @@ fn each_replica_keeps_them_until_a_purge() {
     };
     run(&cluster, &file(1)).ok();
     for replica in ["cache.0", "cache.1"] {
-        shell(&cluster, replica, &format!("echo {replica} | tee /data/n /own/n"));
+        shell(&cluster, replica, &format!("echo {replica} | tee /data/n /own/n /tmp/scratch/n"));
     }
     cluster.orch(&["restart", "cache"]).ok();
     run(&cluster, &file(2)).ok();
@@ -55,13 +52,43 @@ fn each_replica_keeps_them_until_a_purge() {
         assert_eq!(shell(&cluster, replica, "echo $(cat /own/n /data/n)"), expected);
     }
 
-    // The new job gets nothing, even if the old one is still stopping.
+    // The new job gets only the data, even if the old one is still stopping.
     cluster.orch(&["stop", "cache", "--purge"]).ok();
     run(&cluster, &file(2)).ok();
-    assert_eq!(shell(&cluster, "cache.0", "find /data /own -type f"), "");
+    assert_eq!(shell(&cluster, "cache.0", "echo $(cat /own/n; ls /tmp/scratch)"), "cache.0");
     let after = containers(&cluster, "cache", 2);
-    cluster.orch(&["stop", "cache", "--purge"]).ok();
-    before.iter().chain(&after).for_each(wait_for_volume_removal);
+    cluster.orch(&["stop", "cache", "--purge", "--wait"]).ok();
+    for container in before.iter().chain(&after) {
+        wait_for_removal(&format!("/volumes/{}", volume_at(container, "/tmp/scratch")));
+    }
+    cluster.orch(&["volume", "ls"]).ok().says(&[volume_at(&before[0], "/own")]);
+}
+
+#[test]
+fn a_job_file_keeps_the_volume_of_its_image_once_it_was_written_to() {
+    let image = BuiltImage::unique();
+    let cluster = Cluster::single("docker");
+    image.build(&["VOLUME /data"]);
+    let file = cluster.job_file(&format!(
+        "job: db\nreplicas: 1\nimage: {}\nnetwork_mode: none\nupdate: {{ min_healthy: 0s }}\n\
+         shutdown_delay: 0s\nvolumes: [{{ type: volume, target: /scratch }}]\n",
+        image.name
+    ));
+    run(&cluster, &file).ok();
+    let unwritten = container(&cluster, "db");
+    cluster.orch(&["restart", "db"]).ok();
+    let written = container(&cluster, "db");
+    let name = volume_at(&written, "/data");
+    assert_ne!(name, volume_at(&unwritten, "/data"));
+
+    shell(&cluster, "db", "touch /data/rows /scratch/file");
+    cluster.orch(&["restart", "db"]).ok();
+    assert_eq!(shell(&cluster, "db", "find /data /scratch -type f"), "/data/rows");
+    cluster.orch(&["stop", "db", "--purge", "--wait"]).ok().says(&["at /data of db.0 has data"]);
+    wait_for_removal(&format!("/volumes/{}", volume_at(&unwritten, "/data")));
+    cluster.orch(&["volume", "ls"]).ok().says(&[name]);
+    cluster.orch(&["volume", "rm", name, "--yes"]).ok();
+    wait_for_removal(&format!("/volumes/{name}"));
 }
 
 #[test]
@@ -102,9 +129,10 @@ fn those_of_an_older_agent_are_kept_and_a_node_learns_of_a_purge_later() {
     assert_eq!(shell(&cluster, "db", "ls /data"), "old");
     cluster.orch(&["volume", "ls"]).ok().says(&[old["Mounts"][0]["Name"].as_str().unwrap()]);
 
+    shell(&cluster, "db", "rm /data/old");
     cluster.orch(&["stop", "db", "--wait"]).ok();
     cluster.stop("n1");
     cluster.orch(&["stop", "db", "--purge", "--wait"]).ok();
     cluster.start_member("n1");
-    wait_for_volume_removal(&old);
+    wait_for_removal(&format!("/volumes/{}", volume_at(&old, "/data")));
 }

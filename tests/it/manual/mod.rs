@@ -255,7 +255,7 @@ fn links_lead_somewhere() {
 
 /// How each row on restores in backup-reference.md begins, with the state's tables that it explains.
 const RESTORE_ROWS: &[(&str, &str)] = &[
-    ("jobs, their deployments", "jobs deployments purges dropped_volumes"),
+    ("jobs, their deployments", "jobs deployments purges purged_data dropped_volumes"),
     ("Marathon's apps", "marathon"),
     ("variables, policies", "variables rules sources"),
     ("alerts and their rules", "alerts anomalies notifications"),

@@ -31,7 +31,7 @@ const NESTED: [(&str, &str); 23] = [
 ];
 
 /// The tables whose rows are all of one kind.
-const PLAIN: [&str; 9] = [
+const PLAIN: [&str; 10] = [
     "Anomaly",
     "Author",
     "Backup",
@@ -39,6 +39,7 @@ const PLAIN: [&str; 9] = [
     "DroppedVolume",
     "Pool",
     "Proxy",
+    "PurgedData",
     "Recovery",
     "RestorePause",
 ];
@@ -47,12 +48,14 @@ const PLAIN: [&str; 9] = [
 const SAME_ALERT: &str = "SameAlert";
 
 /// Rows that no client can leave in the snapshots of small clusters.
-const EXEMPT: [&str; 7] = [
+const EXEMPT: [&str; 8] = [
     // Exist only after 20,000 events; `tests/state` pins them.
     "History::Event",
     "History::Expired",
     // Exists only between two entries of one request; `tests/golden` has it.
     "Part",
+    // Is written from format 6 on by the end of a preview with containers only.
+    "Purge",
     // Is the rest of a request, with which the leader continues at once.
     "Remainder",
     // Exists only between two entries of one write of a variable.

@@ -290,7 +290,8 @@ pub(super) fn application(
     for entry in selection::selected(&active, choice, report) {
         let Some(written) = service::job(&model, entry, &mut notes, report) else { continue };
         let item = Item { node: &written, path: format!("services.{}", entry.key) };
-        let Some(job) = job::read_item(&item, &project, report) else { continue };
+        let Some(mut job) = job::read_item(&item, &project, report) else { continue };
+        differences::avoid_outage(entry, &mut job);
         report.missing.add_service(&entry.value, tree);
         missing::report_job(&job, report);
         // A source keeps few warnings, and nearly every file has these.

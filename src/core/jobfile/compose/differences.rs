@@ -1,52 +1,39 @@
-//! Notes on a service that is restarted or unreachable where its file does not say so, each
-//! with the key that avoids it. They are taken from the finished job, which includes `x-orch`.
+//! Where a service differs from Compose though its file does not say so. That is decided on the
+//! finished job, which includes `x-orch`.
 
 use super::keys::ServiceNotes;
-use crate::model::jobs::job::{JobKind, JobSpec, UpdateStrategy};
+use crate::model::jobs::job::{JobSpec, TaskSpec, UpdateOrder};
 use crate::syntax::tree::{Entry, Node, Value};
 
+/// Notes a restart, with the key that avoids it.
 pub(super) fn note(service: &Entry, job: &JobSpec, notes: &mut ServiceNotes) {
-    let all = [restart(service, job), update_outage(service, job)];
-    for text in all.into_iter().flatten() {
-        notes.add(&service.key, text);
-    }
-}
-
-fn restart(service: &Entry, job: &JobSpec) -> Option<String> {
     let policy = service.value.get("deploy").and_then(|deploy| deploy.get("restart_policy"));
     let is_set = |node: &Node| !matches!(node.value, Value::Null) && node.as_str() != Some("");
     let is_stated = policy.is_some_and(is_set) || service.value.get("restart").is_some_and(is_set);
-    if is_stated || !job.is_long_running() {
-        return None;
+    if !is_stated && job.is_long_running() {
+        let text = "a service without restart is started again if it fails, unlike in Compose; \
+                    avoid with restart: \"no\"";
+        notes.add(&service.key, text.to_owned());
     }
-    let text = "a service without restart is started again if it fails, unlike in Compose; avoid \
-                with restart: \"no\"";
-    Some(text.to_owned())
 }
 
-fn update_outage(service: &Entry, job: &JobSpec) -> Option<String> {
-    let JobKind::Service { replicas } = job.kind else { return None };
-    let (unavailable, _) = job.unavailable_and_surge(replicas);
-    let is_down = job.update.strategy == UpdateStrategy::Rolling && unavailable >= replicas;
-    if job.expose.is_empty() || replicas == 0 || !is_down {
-        return None;
+/// Takes Compose's order from an exposed service whose file shows nothing that two replicas can't
+/// share. Only the cluster knows the volumes of its image.
+pub(super) fn avoid_outage(service: &Entry, job: &mut JobSpec) {
+    let has = |path: &[&str]| path.iter().try_fold(&service.value, |at, key| at.get(key)).is_some();
+    if has(&["deploy", "update_config", "order"]) || has(&["x-orch", "update", "order"]) {
+        return;
     }
-    // Where `x-orch` has it, Compose's key does not count.
-    let stated = service.value.get("x-orch").and_then(|keys| keys.get("update")?.get("order"));
-    let key = match (job.update.limits, stated) {
-        (Some(_), _) => "x-orch: { update: { max_unavailable: 0, max_surge: 1 } }",
-        (None, Some(_)) => "x-orch: { update: { order: start-first } }",
-        (None, None) => "deploy: { update_config: { order: start-first } }",
+    let is_unique = |task: &TaskSpec| {
+        task.has_host_data() || task.may_keep_anonymous(&[]) || task.is_on_host_network()
     };
-    let mut networks = job.tasks.iter().flat_map(|task| task.options.networks.values());
-    let condition = if job.ports().any(|port| port.host.is_some()) {
-        ", and no host port"
-    } else if networks.any(|network| network.address.is_some()) {
-        ", and no ipv4_address"
-    } else if job.has_local_data() {
-        ", if two containers may write to its volumes at once"
-    } else {
-        ""
-    };
-    Some(format!("an exposed service is down during its update; avoid with {key}{condition}"))
+    let order = job.update.order.take();
+    if !job.overlaps_without_data()
+        || job.order() == UpdateOrder::StopFirst
+        || job.tasks.iter().any(is_unique)
+    {
+        job.update.order = order;
+    } else if !has(&["x-orch", "shutdown_delay"]) {
+        job.shutdown_delay = JobSpec::shutdown_delay_default();
+    }
 }

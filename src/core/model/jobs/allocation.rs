@@ -230,6 +230,9 @@ pub struct Grant {
     /// The copies of its named volumes; empty below format 4.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volumes: Sparse<Vec<VolumeGrant>>,
+    /// Its job was purged, so that it gets only those earlier anonymous volumes that have data.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub renews_anonymous: bool,
 }
 
 /// The desired state of an allocation.
@@ -446,7 +449,7 @@ pub struct TaskState {
     /// from agents of release 0.4.0, and below format 5.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub databases: Sparse<BTreeMap<u32, DatabaseKind>>,
-    /// The host paths and anonymous volumes in which a task of a service has data on its node. None
+    /// The host paths and anonymous volumes in which a task has data on its node. None
     /// until its agent has looked, and below format 6.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub data: Sparse<Option<Vec<DataMount>>>,

@@ -9,7 +9,7 @@ use std::path::{Component, Path};
 
 use serde::{Deserialize, Serialize};
 
-use crate::jobs::job::{JobSpec, TaskSpec, VolumeMount, VolumeSource};
+use crate::jobs::job::{JobKind, JobSpec, TaskSpec, UpdateStrategy, VolumeMount, VolumeSource};
 use crate::name::{NodeName, TaskName};
 use crate::values::sparse::static_default;
 
@@ -29,7 +29,8 @@ const SYSTEM_PATHS: [&str; 12] = [
     "/var/tmp",
 ];
 
-fn is_system_path(path: &str) -> bool {
+/// Whether nothing at a path of a host or a container is an application's data.
+pub fn is_system_path(path: &str) -> bool {
     let path = Path::new(path);
     let is_below = |system: &&str| path.starts_with(system);
     !path.components().any(|part| part == Component::ParentDir)
@@ -46,6 +47,12 @@ pub enum DataMount {
 }
 
 static_default!(Option<Vec<DataMount>>, None);
+
+impl DataMount {
+    pub fn is_anonymous(&self) -> bool {
+        matches!(self, Self::Anonymous(_))
+    }
+}
 
 impl fmt::Display for DataMount {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -67,18 +74,47 @@ impl DataHome {
     /// Those that a version needs. A renamed task may still have the same host path.
     pub fn mounts<'h>(&'h self, spec: &'h JobSpec) -> impl Iterator<Item = &'h DataMount> {
         let needed = self.mounts.iter().filter(|(name, mount)| {
-            let is_of_host = matches!(mount, DataMount::HostPath(_));
-            let mut tasks = spec.tasks.iter().filter(|task| is_of_host || task.name == *name);
+            let mut tasks =
+                spec.all_tasks().filter(|task| !mount.is_anonymous() || task.name == *name);
             tasks.any(|task| task.keeps_data(mount))
         });
         needed.map(|(_, mount)| mount)
     }
 }
 
+impl JobSpec {
+    /// Whether the next container of a replica gets its anonymous volumes with data. Those of a job
+    /// file's runs, of Marathon's apps and of Mesos' tasks end with their containers.
+    pub fn passes_on_anonymous(&self) -> bool {
+        self.is_compose()
+            || (self.is_long_running()
+                && self.tasks.iter().all(|task| task.legacy_environment.is_none()))
+    }
+
+    /// Whether it is an exposed Compose service without an order, which updates start-first unless
+    /// it can have data.
+    pub fn overlaps_without_data(&self) -> bool {
+        let update = &self.update;
+        matches!(self.kind, JobKind::Service { .. })
+            && (update.strategy, update.order, update.limits)
+                == (UpdateStrategy::Rolling, None, None)
+            && !self.expose.is_empty()
+            && self.is_compose()
+    }
+}
+
 impl TaskSpec {
+    pub fn is_disposable(&self, mount: &VolumeMount) -> bool {
+        self.options.mounts.get(&mount.target).is_some_and(|how| how.disposable)
+    }
+
     fn is_kept(&self, mount: &VolumeMount) -> bool {
-        let how = self.options.mounts.get(&mount.target);
-        !mount.read_only && !how.is_some_and(|how| how.disposable)
+        !mount.read_only && !self.is_disposable(mount)
+    }
+
+    /// Whether an anonymous volume of its own, or one of those that its image declares, can have data.
+    pub fn may_keep_anonymous(&self, declared: &[String]) -> bool {
+        self.anonymous_volumes(declared).any(|target| self.keeps_anonymous(target))
     }
 
     /// The paths of the host that it can write to, and that are neither the system's nor disposable.

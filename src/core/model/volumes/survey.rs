@@ -46,7 +46,7 @@ pub struct SurveyedVolume {
 /// How long an anonymous volume is kept.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum VolumeLifetime {
-    /// A replica of a Compose service keeps it under this name, and it can move.
+    /// Its replica keeps it under this name, and it can move.
     Replica { name: String },
     /// It ends with the container that has this ID.
     Container { id: String },

@@ -103,7 +103,7 @@ impl<'s> PoolPlanner<'s> {
         self.status.stopping.insert(node.clone(), request);
     }
 
-    /// Whose data is on a node. That of system jobs belongs to the node, and ends with it.
+    /// Whose data is on a node.
     fn data_on(&self, node: &NodeName) -> Option<String> {
         let state = self.state;
         let job = self.data.get(node).copied().or_else(|| {
@@ -114,7 +114,8 @@ impl<'s> PoolPlanner<'s> {
                         .is_some_and(|spec| state.stays_with_data(&alloc.job, spec))
                     && !is_system(state, &alloc.job)
             });
-            found.map(|alloc| &alloc.job)
+            let of_system = || state.system_volumes_on(node).next().map(|(_, job)| job);
+            found.map(|alloc| &alloc.job).or_else(of_system)
         });
         let is_awaited = state.volumes().awaited().contains(node);
         let is_ready = state.node(node).is_some_and(|node| node.state == NodeState::Ready);

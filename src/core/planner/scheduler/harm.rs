@@ -27,7 +27,7 @@ fn is_stranded(state: &State, id: &JobId, job: &Job) -> bool {
     spec.kind == JobKind::System
         || spec.placement.gang
         || state.stays_with_data(id, spec)
-        || state.data_homes(id, job).next().is_some()
+        || state.data_homes(job).next().is_some()
 }
 
 /// The harm that is usual for an allocation's job, whichever replicas are ready.

@@ -142,7 +142,7 @@ fn is_movable(state: &State, now: Timestamp, id: &JobId, job: &Job) -> bool {
         && !state.stays_with_data(id, spec)
         && !writes_to_host(spec)
         && job.volume_nodes.is_empty()
-        && state.data_homes(id, job).next().is_none()
+        && state.data_homes(job).next().is_none()
         && spec.placement.together.is_none()
         && !spec.placement.limits_values()
         && !deploys

@@ -159,13 +159,13 @@ fn a_group_returns_to_its_anonymous_volumes_unless_their_node_is_lost() {
     assert_eq!(cluster.running("db")[0].node, name("n1"));
     assert_eq!(cluster.state.job(&id("db")).unwrap().volumes_left_on, Some(name("n0")));
 
-    assert_eq!(cluster.state.purged_up_to(&id("db")), None);
     let last = cluster.running("db")[0].id;
+    assert_eq!(cluster.state.purged_volume(&id("db"), last, "/data"), None);
     cluster.command(Command::StopJob { job: id("db"), purge: true });
     let mut bytes = Vec::new();
     snapshot::write(&cluster.state, &mut bytes).unwrap();
     let read = snapshot::read(&mut &bytes[..]).unwrap();
-    assert!(read.purged_up_to(&id("db")) >= Some(last));
+    assert!(read.purged_volume(&id("db"), last, "/data").is_some());
     assert_eq!(read.job(&id("app")), cluster.state.job(&id("app")));
 }
 

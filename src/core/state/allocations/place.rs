@@ -282,6 +282,7 @@ impl ApplyContext<'_> {
                 generation: self.stamp.index,
                 isolated_as: self.state.isolated_as(&row.job),
                 purged_up_to: self.state.purged_up_to(&row.job).max(inactive).into(),
+                renews_anonymous: self.state.follows_purge(&row.job, row.previous),
                 address,
                 volumes,
                 ..Grant::default()

@@ -13,7 +13,7 @@ fn has_earlier_reschedules(spec: &JobSpec) -> bool {
 }
 
 fn has_host_data(spec: &JobSpec) -> bool {
-    spec.tasks.iter().any(TaskSpec::has_host_data)
+    spec.tasks.iter().any(TaskSpec::has_host_data) || spec.overlaps_without_data()
 }
 
 impl State {

@@ -58,7 +58,7 @@ impl ApplyContext<'_> {
         Ok(Reply::Job { version, changed })
     }
 
-    /// Stops a job, and marks it for removal with its anonymous volumes.
+    /// Stops a job, and marks it for removal with those anonymous volumes that have no data.
     pub(crate) fn purge_job(&mut self, id: &JobId) -> Result<Reply, Rejected> {
         if self.state.purge_withdraws(id) {
             self.withdraw(id, &self.find_withdrawals(id));

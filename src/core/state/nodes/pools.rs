@@ -185,11 +185,12 @@ impl State {
                     found.insert(node, id);
                 }
             }
-            let reported = self.data_homes(id, job).map(|(_, home)| &home.node);
+            let reported = self.data_homes(job).map(|(_, home)| &home.node);
             for node in job.volume_nodes.values().chain(reported) {
                 found.insert(node, id);
             }
         }
+        found.extend(self.purged_homes().map(|(id, _, home)| (&home.node, id)));
         found
     }
 }

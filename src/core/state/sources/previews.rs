@@ -167,6 +167,7 @@ impl ApplyContext<'_> {
                 let reply =
                     self.change_project(&id.project, &ProjectChange::Delete { cascade: true })?;
                 self.release_volumes(&id.project);
+                self.purge_all_anonymous(&id.project);
                 return Ok(reply);
             }
             _ => return Err(superseded(id)),

@@ -311,7 +311,7 @@ impl ApplyContext<'_> {
     pub(super) fn prune_dropped_volumes(&mut self) {
         self.retain_dropped_volumes(|state, id, one| match &one.old {
             MountStorage::Named(volume) => state.volumes.get(volume).is_some(),
-            // A purge removes the anonymous volumes of a job.
+            // A purge ends the warnings of a job.
             _ => !one.replicas.is_empty() && state.job(id).is_some_and(|job| !job.purged),
         });
     }

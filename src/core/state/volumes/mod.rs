@@ -66,6 +66,8 @@ pub(crate) use self::dropped::DroppedVolumeTable;
 pub use self::dropped::{DroppedVolume, UnusedData};
 pub use self::handover::HandoverTarget;
 pub use self::history::{CopyEnd, CopyOrigin, CopyOriginKind, FormerCopy};
+pub(crate) use self::homes::PurgedDataTable;
+pub use self::homes::PurgedVolume;
 pub use self::mounts::MountStorage;
 pub use self::moves::{MoveChange, MoveStep, STABLE_MIN};
 pub use self::operations::{

@@ -14,6 +14,7 @@ use crate::model::jobs::job::{
     JobKind, JobSpec, MountOptions, TaskSpec, VolumeMount, VolumeSource,
 };
 use crate::model::name::{JobId, NodeName};
+use crate::model::volumes::data::DataMount;
 use crate::model::volumes::volume::VolumeId;
 use crate::state::format::Rule;
 use crate::state::{Job, State};
@@ -25,7 +26,7 @@ pub enum MountStorage {
     Named(VolumeId),
     /// A named volume with a driver, by its name.
     Driver(String),
-    /// An anonymous volume of a Compose service, by its path in the container.
+    /// An anonymous volume that outlasts its container, by its path in the container.
     Anonymous(String),
     /// A path of the host.
     HostPath(String),
@@ -69,9 +70,20 @@ impl StorageMount {
     }
 }
 
-fn unnamed_storage(task: &TaskSpec, target: &str) -> MountStorage {
+/// `is_stated` is whether the task has a mount for it, which is scratch space in a job file.
+fn unnamed_storage(
+    job: Option<&Job>,
+    task: &TaskSpec,
+    target: &str,
+    is_stated: bool,
+) -> MountStorage {
     let target = target.trim_end_matches('/').to_owned();
-    if task.is_compose() {
+    let has_data = |job: &Job| {
+        let mount = (task.name.clone(), DataMount::Anonymous(target.clone()));
+        let mut homes = job.volume_nodes.keys().filter_map(|index| job.data_homes.get(index));
+        homes.any(|home| home.mounts.contains(&mount))
+    };
+    if task.is_compose() || (!is_stated && job.is_some_and(has_data)) {
         MountStorage::Anonymous(target)
     } else {
         MountStorage::Temporary(target)
@@ -175,7 +187,8 @@ impl State {
                 (Some(id), _) => MountStorage::Named(id),
                 (None, VolumeSource::Path(path)) => MountStorage::HostPath(path.clone()),
                 (None, VolumeSource::Tmpfs) => MountStorage::Temporary(mount.target.clone()),
-                (None, _) => unnamed_storage(task, &mount.target),
+                // To call data disposable is to give it up.
+                (None, _) => unnamed_storage(job, task, &mount.target, !how.disposable),
             };
             StorageMount {
                 is_disposable: how.disposable,
@@ -188,7 +201,7 @@ impl State {
             mounts.extend(task.volumes.iter().map(|mount| of_mount(task, mount)));
             let declared = job.and_then(|job| declared_volumes(job, task)).unwrap_or_default();
             for path in task.unmounted(declared) {
-                mounts.insert(StorageMount::new(unnamed_storage(task, path), path));
+                mounts.insert(StorageMount::new(unnamed_storage(job, task, path, false), path));
             }
         }
         mounts

@@ -4,12 +4,31 @@
 use super::binding::{Replica, VolumeWait};
 use super::table::CopyId;
 use crate::model::jobs::allocation::Allocation;
-use crate::model::jobs::job::JobSpec;
+use crate::model::jobs::job::{JobKind, JobSpec};
 use crate::model::name::{JobId, NodeName};
-use crate::model::volumes::volume::VolumeGrant;
+use crate::model::volumes::volume::{VolumeGrant, VolumeId};
 use crate::state::State;
 
 impl State {
+    /// The named volumes on a node to which a system job has written, and that it does not call
+    /// disposable. They bind no replica, but no other node has their data.
+    pub fn system_volumes_on<'s>(
+        &'s self,
+        node: &'s NodeName,
+    ) -> impl Iterator<Item = (VolumeId, &'s JobId)> {
+        self.volumes.on(node).flat_map(move |(id, volume)| {
+            volume.on(node).filter_map(move |(at, copy)| {
+                let writer = &copy.last_write.as_ref()?.job;
+                let spec = self.job(writer).filter(|job| !job.purged)?.spec();
+                let is_data = spec.kind == JobKind::System
+                    && !volume.is_kept(at, copy)
+                    && !copy.is_gone()
+                    && self.volume_uses(spec).iter().any(|it| it.id == *id && !it.is_disposable);
+                is_data.then(|| (id.copy(at.number), writer))
+            })
+        })
+    }
+
     /// Why a system job may start no replica on a node.
     pub fn system_volume_wait(
         &self,

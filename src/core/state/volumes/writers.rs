@@ -29,9 +29,10 @@ impl Job {
     }
 
     /// Whether a volume allows only one writer, whatever the job's update policy says, or the policy
-    /// leaves open whether two may write to a path of the host.
+    /// leaves open whether two may write to a path of the host or an anonymous volume.
     pub fn must_stop_first(&self) -> bool {
         (self.guards_host_data && self.spec().stops_first_for_host_data())
+            || self.stops_first_for_anonymous()
             || self.spec().write_mounts(None).iter().any(|mount| self.has_one_writer(mount))
     }
 

@@ -250,8 +250,9 @@ impl Runtime for Docker {
     fn anonymous_directories<'a>(
         &'a self,
         handle: &'a str,
+        spec: &'a crate::model::jobs::job::TaskSpec,
     ) -> RuntimeFuture<'a, Vec<crate::agent::volumes::data::AnonymousDirectory>> {
-        Box::pin(self.volume_directories(handle))
+        Box::pin(self.volume_directories(handle, spec))
     }
 
     fn writer_probe(&self) -> Option<&dyn crate::agent::volumes::writer_probe::WriterProbe> {
@@ -397,6 +398,9 @@ impl Runtime for Docker {
             for name in &removable.volumes {
                 self.anonymous.remove(&self.engine, name).await;
             }
+            for name in &removable.volumes_unless_written {
+                self.anonymous.remove_unwritten(&self.engine, name, Vec::new()).await;
+            }
             self.pulled.remove(&self.engine, &removable.images).await
         }
         .boxed()
@@ -483,11 +487,7 @@ impl Runtime for Docker {
             return self.remove_warm(attempt).boxed();
         }
         self.exits.forget(key);
-        async move {
-            let keeps = self.anonymous.are_at_risk(&self.engine, handle).await?;
-            create::remove(&self.engine, handle, !keeps).await
-        }
-        .boxed()
+        self.anonymous.remove_container(&self.engine, handle).boxed()
     }
 
     fn inspect<'a>(

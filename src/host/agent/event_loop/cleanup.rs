@@ -1,4 +1,5 @@
-//! Removes the anonymous volumes of purged jobs, and unused images while the disk is too full.
+//! Removes the anonymous volumes that purged jobs leave without data, and
+//! unused images while the disk is too full.
 //!
 //! Never removes anything without a server's answer: the agent does not know the cluster's jobs.
 
@@ -60,7 +61,9 @@ impl GarbageCollector {
             return Ok(());
         }
         let mut removable = self.request_removable(&owner, &own).await?;
-        removable.volumes.retain(|name| own.volumes.iter().any(|volume| volume.name == *name));
+        for names in [&mut removable.volumes, &mut removable.volumes_unless_written] {
+            names.retain(|name| own.volumes.iter().any(|volume| volume.name == *name));
+        }
         runtime.clean_up(removable).await
     }
 
@@ -91,5 +94,5 @@ pub(super) async fn remove_all_volumes(
 ) -> Result<(), RuntimeError> {
     let own = runtime.cleanup_candidates(owner).await?.volumes;
     let volumes = own.into_iter().map(|volume| volume.name).collect();
-    runtime.clean_up(RemovableReply { volumes, images: Vec::new() }).await
+    runtime.clean_up(RemovableReply { volumes, ..RemovableReply::default() }).await
 }

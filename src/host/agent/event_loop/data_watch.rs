@@ -1,5 +1,5 @@
-//! Reports the host paths and anonymous volumes in which a task of a service has data, so that the
-//! servers keep its replica on this node.
+//! Reports the host paths and anonymous volumes in which a task has data, so that the servers keep
+//! its replica or its next run on this node.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -28,9 +28,10 @@ impl TaskHook for DataWatch {
 
     fn applies_to(&self, alloc: &Alloc, spec: &TaskSpec) -> bool {
         let job = &alloc.assignment.spec;
-        // Marathon's apps have their own rules of placement.
-        matches!(job.kind, JobKind::Service { .. })
-            && !job.is_from_marathon()
+        // Marathon's apps and Mesos' tasks have their own rules of placement.
+        !matches!(job.kind, JobKind::System | JobKind::Framework)
+            && (spec.legacy_environment.is_none() || spec.is_compose())
+            && alloc.assignment.grant.mesos_task.is_none()
             && (spec.has_host_data() || may_have_anonymous(alloc, spec))
     }
 
@@ -49,7 +50,7 @@ impl TaskHook for DataWatch {
                 if !has_anonymous {
                     break Vec::new();
                 }
-                match runtime.anonymous_directories(&handle).await {
+                match runtime.anonymous_directories(&handle, &spec).await {
                     Ok(found) => break found,
                     Err(_) => tokio::time::sleep(FIRST_INTERVAL).await,
                 }
@@ -77,8 +78,9 @@ impl TaskHook for DataWatch {
 
 fn may_have_anonymous(alloc: &Alloc, spec: &TaskSpec) -> bool {
     let image = alloc.tasks.get(&spec.name).and_then(|task| task.image_volumes());
-    spec.image().is_some()
-        && image.is_none_or(|all| spec.anonymous_volumes(all).any(|it| spec.keeps_anonymous(it)))
+    matches!(alloc.assignment.spec.kind, JobKind::Service { .. })
+        && spec.image().is_some()
+        && image.is_none_or(|all| spec.may_keep_anonymous(all))
 }
 
 /// Those that were written to, or that the agent can't read.

@@ -145,6 +145,8 @@ pub struct LaunchSpec {
     pub volumes_of: VolumeScope,
     /// The anonymous volumes of allocations up to this one were purged.
     pub purged_up_to: Option<AllocId>,
+    /// It gets only those anonymous volumes of earlier allocations that have data.
+    pub renews_anonymous: bool,
     /// The named volumes that have to exist, with their identities.
     pub expected_volumes: BTreeMap<String, VolumeIdentity>,
     /// The grants of its allocation, with what else those volumes must have, by their names here.
@@ -188,6 +190,16 @@ pub struct ContainerResolver {
 }
 
 impl LaunchSpec {
+    /// The paths of the anonymous volumes that outlast its container, given those of its image.
+    pub(crate) fn lasting_volumes<'o>(&'o self, declared: &'o [String]) -> Vec<&'o str> {
+        let lasts = |target: &&str| {
+            // The command of `orch exec --new` would be a second writer.
+            let has_data = !self.key.alloc.is_of_command() && self.spec.keeps_anonymous(target);
+            self.volumes_of != VolumeScope::Container && (self.spec.is_compose() || has_data)
+        };
+        self.spec.anonymous_volumes(declared).filter(lasts).collect()
+    }
+
     /// The host name and address of a task on cluster networks.
     pub(crate) fn cluster_host(&self) -> Option<(String, Ipv4Addr)> {
         let name = crate::model::networks::host_name(&self.job.name, self.key.alloc);
@@ -224,7 +236,9 @@ impl LaunchSpec {
         let others = others.filter(|other| other.options.network_of.as_ref() == Some(task));
         let shared_ports = others.flat_map(|other| published_ports(assignment, other)).collect();
         let volumes_of = match assignment.spec.kind {
-            _ if !spec.is_compose() || assignment.grant.attempt.is_some() => VolumeScope::Container,
+            _ if !assignment.spec.passes_on_anonymous() || assignment.grant.attempt.is_some() => {
+                VolumeScope::Container
+            }
             JobKind::System => VolumeScope::Node,
             _ => VolumeScope::Replica,
         };
@@ -252,6 +266,8 @@ impl LaunchSpec {
             } else {
                 None
             },
+            // Compose passes on all of them.
+            renews_anonymous: assignment.grant.renews_anonymous || !spec.is_compose(),
             spec,
             environment: BTreeMap::new(),
             ports,

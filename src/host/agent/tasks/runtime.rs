@@ -319,10 +319,12 @@ pub trait Runtime: std::any::Any + Send + Sync + std::fmt::Debug {
         None
     }
 
-    /// The directories of a container's volumes. The caller leaves out those of named ones.
+    /// The directories of a container's volumes. The caller leaves out those of named ones. Those
+    /// that an earlier agent would have removed with the container are kept, if `spec` has data there.
     fn anonymous_directories<'a>(
         &'a self,
         _handle: &'a str,
+        _spec: &'a crate::model::jobs::job::TaskSpec,
     ) -> RuntimeFuture<'a, Vec<crate::volumes::data::AnonymousDirectory>> {
         Box::pin(async { Ok(Vec::new()) })
     }

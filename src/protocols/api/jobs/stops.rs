@@ -15,6 +15,7 @@ use crate::model::access::{Kind, Permission, Verb};
 use crate::model::jobs::dependency::topological_ranks;
 use crate::model::name::{JobId, JobName};
 use crate::query::progress::followed_stop;
+use crate::query::volumes::held::left_by_purge;
 use crate::state::{Command, State as ClusterState};
 use crate::view::jobs::follow::Follow;
 use crate::view::jobs::job::{JobChanged, StopReply, StopRequest};
@@ -94,10 +95,13 @@ async fn stop(
     job: JobId,
     purge: bool,
 ) -> Result<JobChanged, Problem> {
-    let warnings =
+    let mut warnings =
         if purge { withdrawals::of_purge(context, caller, &job).await? } else { Vec::new() };
     let follow = Follow { stops: vec![followed_stop(before, &job, purge)], ..Follow::default() };
     let applied =
         context.propose(caller, key, Command::StopJob { job: job.clone(), purge }).await?;
+    if purge && before.job(&job).is_some_and(|known| !known.data_homes.is_empty()) {
+        warnings.extend(left_by_purge(&context.newest().await?.state, &job));
+    }
     Ok(JobChanged { warnings, follow, ..job_changed_reply(job, applied.reply)?.0 })
 }

@@ -266,7 +266,7 @@ async fn add_unrecorded(
             let job = job_in_words(id, &choice.project);
             missing.push(format!("the host directory or driver's volume of {job} on {home}"));
         }
-        for (index, home) in state.data_homes(id, job) {
+        for (index, home) in state.data_homes(job) {
             let is_path = |mount: &&DataMount| matches!(mount, DataMount::HostPath(_));
             if let Some(mount) = home.mounts(job.spec()).find(is_path)
                 && home.node != choice.node

@@ -7,11 +7,16 @@ use crate::model::images::pushed_tag;
 use crate::model::name::AllocId;
 use crate::rpc::v1;
 use crate::state::State;
+use crate::state::volumes::PurgedVolume;
 
 /// The images that no kept version or active run uses, and the volumes of purged jobs.
 pub(crate) fn select(state: &State, request: v1::RemovableRequest) -> v1::RemovableReply {
-    let is_purged = |volume: &v1::AnonymousVolume| {
-        volume.job.parse().is_ok_and(|job| state.purged_up_to(&job) >= Some(AllocId(volume.alloc)))
+    let purged = |how: PurgedVolume| {
+        let all = request.volumes.iter().filter(|volume| {
+            let purged = |job| state.purged_volume(&job, AllocId(volume.alloc), &volume.target);
+            volume.job.parse().ok().and_then(purged) == Some(how)
+        });
+        all.map(|volume| volume.name.clone()).collect()
     };
     let used = if request.images.is_empty() { BTreeSet::new() } else { used_images(state) };
     let names = request.images.iter().flat_map(|image| &image.names);
@@ -29,8 +34,9 @@ pub(crate) fn select(state: &State, request: v1::RemovableRequest) -> v1::Remova
     let is_unused =
         |image: &v1::PulledImage| !used.contains(&image.id) && !image.names.iter().any(is_used);
     v1::RemovableReply {
+        volumes: purged(PurgedVolume::Remove),
+        volumes_unless_written: purged(PurgedVolume::RemoveUnlessWritten),
         images: request.images.into_iter().filter(is_unused).map(|image| image.id).collect(),
-        volumes: request.volumes.into_iter().filter(is_purged).map(|volume| volume.name).collect(),
     }
 }
 

@@ -171,7 +171,7 @@ fn is_kept(state: &State, job: &JobId, target: &str) -> bool {
     state.job(job).is_some_and(|job| job.spec().tasks.iter().any(|it| it.keeps_anonymous(target)))
 }
 
-/// Those of Compose services.
+/// Those that outlast their containers.
 fn replica_volumes(state: &State, node: &NodeName, listed: &EngineVolumes) -> Vec<SurveyedVolume> {
     let mut all = Vec::new();
     for volume in &listed.volumes {
@@ -183,11 +183,14 @@ fn replica_volumes(state: &State, node: &NodeName, listed: &EngineVolumes) -> Ve
         let has_files = checked.find(|one| one.name == volume.name).and_then(|one| one.has_files);
         let contents = VolumeContents::from(has_files);
         let runs = state.live_in(&job, index).any(|alloc| alloc.node == *node);
+        // A job file has no record of a volume whose first file was written during a stop.
+        let is_of_job_file =
+            state.job(&job).is_some_and(|it| !it.purged && !it.spec().is_compose());
         if volume.of_cluster
             && volume.node == node.as_str()
             && is_volume_name(&volume.name)
             && state.volumes().inactive_copy(node, &id).is_none()
-            && state.concerns_survey(&job, index, node)
+            && (is_of_job_file || state.concerns_survey(&job, index, node))
             && is_kept(state, &job, &volume.target)
             && (runs || contents != VolumeContents::Empty)
         {

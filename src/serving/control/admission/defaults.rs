@@ -1,12 +1,14 @@
 //! The defaults that a job gets only with a change of its file. Reading a file leaves them out, so
-//! that an unchanged file still gives the job that an earlier release has stored.
+//! that an unchanged file still gives the job that an earlier release has stored. Only reading
+//! shows whether a Compose file states an order, so that default is taken back here instead.
 
 use std::sync::Arc;
 
 use crate::control::Problem;
-use crate::model::jobs::job::{JobSpec, TaskSpec};
+use crate::model::jobs::job::{JobSpec, TaskSpec, UpdateOrder};
 use crate::model::proxies::expose::{AuthTransport, ExposeSpec};
 use crate::model::runs::workflow::StepAction;
+use crate::model::time::Millis;
 use crate::model::values::validate::may_have_pipe;
 use crate::state::format::Rule;
 use crate::state::{Command, Stamp, State};
@@ -22,15 +24,34 @@ pub fn add_defaults(state: &State, jobs: &mut [JobSpec]) -> Result<(), Problem> 
             let drop_key = |task: &mut TaskSpec| task.edit_mounts(|how| how.manual_move = false);
             job.each_part(|part| part.tasks.iter_mut().for_each(drop_key));
         }
+        if job.overlaps_without_data() {
+            keep_stop_first(state, job);
+        }
         if !state.has(Rule::FileDefaults) {
             // Servers of the release before would drop the field.
             job.expose.values_mut().for_each(|exposed| exposed.auth_transport = None);
-        } else if lacks_defaults(job) && !is_stored_without(state, job) {
+        } else if lacks_defaults(job) && !is_stored_as(state, job, lacks_defaults) {
             add_pipefail(job);
             add_redirects(job)?;
         }
     }
     Ok(())
+}
+
+/// Keeps the order that earlier releases gave a Compose service: for an unchanged file, and while
+/// the leader may be one that would not consider the volumes of its image.
+fn keep_stop_first(state: &State, job: &mut JobSpec) {
+    let mut earlier = job.clone();
+    earlier.update.order = Some(UpdateOrder::StopFirst);
+    if job.shutdown_delay == JobSpec::shutdown_delay_default()
+        && state.job(&job.id()).is_some_and(|known| known.spec().shutdown_delay == Millis(0))
+    {
+        earlier.shutdown_delay = Millis(0);
+    }
+    let has_order = |stored: &JobSpec| stored.update.order.is_some();
+    if !state.has(Rule::HostData) || is_stored_as(state, &earlier, has_order) {
+        *job = earlier;
+    }
 }
 
 fn lacks_pipefail(action: &StepAction) -> bool {
@@ -46,13 +67,14 @@ fn lacks_defaults(job: &JobSpec) -> bool {
 }
 
 /// Only `apply` knows what a file is stored as, for example with which service ports.
-fn is_stored_without(state: &State, job: &JobSpec) -> bool {
+/// `is_earlier` spares that for the stored jobs which have the default.
+fn is_stored_as(state: &State, job: &JobSpec, is_earlier: fn(&JobSpec) -> bool) -> bool {
     let id = job.id();
     let Some(stored) = state.job(&id).filter(|known| !known.purged).map(|known| known.spec())
     else {
         return false;
     };
-    if !lacks_defaults(stored) {
+    if !is_earlier(stored) {
         return false;
     }
     let mut spec = JobSpec { adopts_existing: true, ..job.clone() };
@@ -123,6 +145,21 @@ mod tests {
             assert_eq!(admitted(&state, text).unwrap(), job(text));
             assert!(!lacks_defaults(&admitted(&state, &format!("{text}priority: 60")).unwrap()));
         }
+    }
+
+    #[test]
+    fn a_compose_service_becomes_start_first_with_the_next_change_of_its_file() {
+        let file = "job: web\nreplicas: 1\nimage: a\nports: { http: 80 }\nlegacy_environment: \
+                    compose\nexpose: { http: { host: a.example } }\n";
+        let earlier = job(&format!("{file}update: {{ order: stop-first }}\nshutdown_delay: 0s"));
+        let order = |state: &State, text: &str| admitted(state, text).unwrap().order();
+        assert_eq!(order(&State::before_log(), file), UpdateOrder::StopFirst);
+        let mut state = State::newest();
+        assert_eq!(order(&state, file), UpdateOrder::StartFirst);
+        let submit = Command::SubmitJob { spec: earlier.clone().into(), if_version: None };
+        state.apply(Stamp { index: 1, ..Stamp::default() }, &submit.into()).reply.unwrap();
+        assert_eq!(admitted(&state, file).unwrap(), earlier);
+        assert_eq!(order(&state, &format!("{file}priority: 60")), UpdateOrder::StartFirst);
     }
 
     #[test]

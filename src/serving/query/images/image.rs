@@ -7,6 +7,7 @@ use crate::model::jobs::job::{JobKind, JobSpec, TaskSpec, UpdateOrder};
 use crate::model::reason::Reason;
 use crate::query::access::values::ReportRedactor;
 use crate::query::volumes::writers::overlapping_update;
+use crate::state::format::Rule;
 use crate::state::{Job, State};
 use crate::view::jobs::job::PinnedImage;
 
@@ -61,7 +62,7 @@ pub fn start_warnings(state: &State, job: &Job, redactor: &ReportRedactor) -> Ve
              there, which stays on {node}; see: orch help volumes"
         )
     }));
-    if spec.is_compose() {
+    if spec.is_compose() || !job.volume_nodes.is_empty() {
         // A message without a kind of a replica that runs and is ready is a warning of its agent.
         let id = spec.id();
         let ready = state.live_of(&id).filter(|alloc| {
@@ -89,7 +90,10 @@ pub fn of_config(
     let name = task.image().map_or("", |(name, _)| name);
     let mut warnings = Vec::new();
     if !task.is_compose() {
-        warnings.extend(task.unmounted(&config.volumes).map(|path| {
+        let is_kept = spec.passes_on_anonymous() && state.has(Rule::DataStamps);
+        let lost =
+            task.unmounted(&config.volumes).filter(|path| !is_kept || !task.keeps_anonymous(path));
+        warnings.extend(lost.map(|path| {
             format!(
                 "image {name} declares a volume at {path}, which is not kept when a replica is \
                  replaced; to keep it, add it under volumes with a name: \"NAME:{path}\""
@@ -100,6 +104,7 @@ pub fn of_config(
         }
     } else if matches!(spec.kind, JobKind::Service { .. })
         && spec.order() == UpdateOrder::StartFirst
+        && !spec.overlaps_without_data()
         // The warning about a named volume has the same remedy, and knows the order that holds.
         && overlapping_update(state, spec).is_none()
     {

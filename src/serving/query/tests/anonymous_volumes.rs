@@ -1,5 +1,7 @@
 //! What the status of a node and of a job says about anonymous volumes.
 
+use crate::model::jobs::allocation::{AllocReport, TaskState};
+use crate::model::volumes::data::DataMount;
 use crate::model::volumes::survey::{SurveyedVolume, VolumeContents, VolumeLifetime, VolumeSurvey};
 use crate::query::tests::*;
 use crate::query::volumes::anonymous::drain_warnings;
@@ -55,15 +57,38 @@ fn a_drain_waits_for_the_survey_and_names_the_files_that_can_not_move() {
 
 #[test]
 fn a_drain_that_moves_no_volumes_warns_while_no_agent_has_reported_data() {
-    for (more, words) in [
-        ("", "db loses the files at /d"),
-        ("legacy_environment: compose", "db starts on another node with empty anonymous volumes"),
-    ] {
-        let (mut cluster, _) = running(more);
-        cluster.apply(Command::DrainNode { node: n0(), deadline: None });
-        let warnings = drain_warnings(&cluster.state, cluster.state.node(&n0()).unwrap());
-        assert!(warnings.len() == 1 && warnings[0].starts_with(words), "{warnings:?}");
-    }
+    let (mut cluster, _) = running("legacy_environment: compose");
+    cluster.apply(Command::DrainNode { node: n0(), deadline: None });
+    let warnings = drain_warnings(&cluster.state, cluster.state.node(&n0()).unwrap());
+    let words = "db starts on another node with empty anonymous volumes";
+    assert!(warnings.len() == 1 && warnings[0].starts_with(words), "{warnings:?}");
+}
+
+#[test]
+fn a_purge_and_a_drain_name_the_data_that_a_job_has_left() {
+    let (mut cluster, id) = running("legacy_environment: compose");
+    let alloc = cluster.state.live_of(&id).next().unwrap().clone();
+    let data = Some(vec![DataMount::Anonymous("/d".into())]).into();
+    let task = TaskState { data, ..TaskState::default() };
+    let name = cluster.state.spec_of(&alloc).unwrap().tasks[0].name.clone();
+    let report = AllocReport {
+        id: alloc.id,
+        generation: alloc.grant.generation,
+        status: alloc.status,
+        health: alloc.health,
+        ready: true,
+        tasks: [(name, task)].into(),
+        message: String::new(),
+        kind: None,
+    };
+    let agent_id = cluster.state.node(&n0()).unwrap().agent_id;
+    cluster.apply(Command::ReportAllocs { node: n0(), agent_id, reports: vec![report] });
+    cluster.apply(Command::StopJob { job: id.clone(), purge: true });
+    let named = crate::query::volumes::held::left_by_purge(&cluster.state, &id);
+    assert!(named.len() == 1 && named[0].contains("at /d of db.0 has data"), "{named:?}");
+    cluster.apply(MoveChange::Drain { node: n0(), deadline: None }.into());
+    let rows = drained(&cluster);
+    assert!(rows.iter().any(|row| row.message.contains("of the purged db.0 stays")), "{rows:?}");
 }
 
 #[test]

@@ -29,7 +29,7 @@ pub fn unmoved_volumes(state: &State, node: &Node, survey: &VolumeSurvey) -> Vec
 
 fn unmoved(state: &State, node: &NodeName, one: &SurveyedVolume) -> Option<DrainVolume> {
     let SurveyedVolume { job, index, path, .. } = one;
-    state.job(job).filter(|known| !known.purged)?;
+    let known = state.job(job).filter(|known| !known.purged)?;
     let project = job.project.to_string();
     let VolumeLifetime::Replica { name } = &one.lifetime else {
         let message = one.refusal(node)? + &drain_without(node);
@@ -48,10 +48,15 @@ fn unmoved(state: &State, node: &NodeName, one: &SurveyedVolume) -> Option<Drain
         // A move takes it along, or has done so.
         return None;
     }
+    let without = if known.spec().is_compose() {
+        format!("orch restart {job}")
+    } else {
+        format!("orch volume rm {name} --node {node} --project {project}")
+    };
     let message = format!(
         "{job}.{index} has left {node} without its anonymous volume at {path}, which {has} files; \
          save them with: orch volume save {name} saved.tar.gz --node {node} --project {project}; \
-         to go on without them: orch restart {job}"
+         to go on without them: {without}"
     );
     Some(DrainVolume { name: id.name, project, to: None, message, plan: None })
 }
@@ -101,7 +106,7 @@ pub(crate) fn drain_warnings(state: &State, node: &Node) -> Vec<String> {
         let mut moves = state.volumes().moves();
         let mut group = spec.placement.together.iter().flat_map(|it| state.group(&id.project, it));
         let stays = state.stays_with_data(id, spec)
-            || state.data_homes(id, job).next().is_some()
+            || state.data_homes(job).next().is_some()
             || group.any(|(member, job)| state.stays_with_data(member, job.spec()))
             || moves.any(|one| one.phase.is_open() && one.members.jobs().contains(id));
         if job.volumes_left_on.as_ref() == Some(name) {
@@ -114,25 +119,6 @@ pub(crate) fn drain_warnings(state: &State, node: &Node) -> Vec<String> {
                 "{id} starts on another node with empty anonymous volumes; to take them along, drain \
                  without --no-move-volumes"
             ));
-        }
-    }
-    for alloc in state.container_volume_allocs(name, since) {
-        if state
-            .spec_of(alloc)
-            .is_some_and(|spec| state.replica_stays(&alloc.job, spec, alloc.index))
-        {
-            continue;
-        }
-        let tasks = state.spec_of(alloc).into_iter().flat_map(|spec| &spec.tasks);
-        for path in tasks.filter_map(|task| state.anonymous_paths(alloc, task)).flatten() {
-            let warning = format!(
-                "{} loses the files at {path} when a replica is replaced; to keep them, mount a \
-                 named volume there",
-                alloc.job
-            );
-            if !all.contains(&warning) {
-                all.push(warning);
-            }
         }
     }
     if all.len() > SHOWN {

@@ -7,10 +7,14 @@ use crate::model::jobs::job::JobSpec;
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::nodes::node::NodeState;
 use crate::model::volumes::data::DataMount;
+use crate::model::volumes::volume::VolumeId;
 use crate::planner::volume_moves::DrainedVolume;
 use crate::state::volumes::{CopyChoice, CopyId, GuardedMount, Volume, job_in_words};
 use crate::state::{Job, State};
 use crate::view::volumes::moves::DrainVolume;
+
+/// Volumes that one purge names.
+const PURGED_SHOWN: usize = 10;
 
 fn is_lost(state: &State, node: &NodeName) -> bool {
     state.node(node).is_some_and(|node| node.state == NodeState::Lost)
@@ -96,6 +100,24 @@ pub fn left_by_drain(
             }
         }
     }
+    for (volume, id) in state.system_volumes_on(node) {
+        let VolumeId { name, .. } = volume;
+        let message = format!(
+            "volume {name} of the system job {id} stays on {node}; if it is a cache, add {} to its \
+             mount",
+            disposable_key(state, id)
+        );
+        rows.push(row(name, &id.project, message));
+    }
+    for (id, index, mount) in state.purged_data_on(node) {
+        let (DataMount::Anonymous(path) | DataMount::HostPath(path)) = mount;
+        let message = format!(
+            "{mount} of the purged {id}.{index} stays on {node}; to find it: orch volume ls --node \
+             {node} -p {}",
+            id.project
+        );
+        rows.push(row(format!("{id}.{index}:{path}"), &id.project, message));
+    }
     let mut named = BTreeSet::new();
     for (id, index, mount) in state.data_homes_on(node) {
         let (path, remedy) = match mount {
@@ -110,7 +132,7 @@ pub fn left_by_drain(
         rows.push(row(format!("{id}.{index}:{path}"), &id.project, message));
     }
     for (id, index) in homes_on(state, node).filter(|replica| !named.contains(replica)) {
-        // No agent has looked at its paths, as for a batch job. A driver's data may be elsewhere.
+        // No agent has looked at its paths yet. A driver's data may be elsewhere.
         let tasks = state.job(id).into_iter().flat_map(|job| &job.spec().tasks);
         let mut reports = state.allocs_of(id).flat_map(|alloc| alloc.tasks.values());
         if let Some(path) = tasks.flat_map(|task| task.host_data_paths()).next()
@@ -126,14 +148,33 @@ pub fn left_by_drain(
     rows
 }
 
+fn disposable_key(state: &State, id: &JobId) -> &'static str {
+    let is_compose =
+        state.job(id).is_some_and(|job| job.spec().all_tasks().any(|it| it.is_compose()));
+    if is_compose { "x-orch: { disposable: true }" } else { "disposable: true" }
+}
+
+/// The anonymous volumes with data that the purge of a job has left.
+pub fn left_by_purge(state: &State, id: &JobId) -> Vec<String> {
+    let homes = state.purged_homes().filter(|(job, ..)| *job == id);
+    let texts = homes.flat_map(|(_, index, home)| {
+        home.mounts.iter().map(move |(_, mount)| {
+            format!(
+                "{mount} of {id}.{index} has data, and stays on {}; to find it: orch volume ls -p {}",
+                home.node, id.project
+            )
+        })
+    });
+    texts.take(PURGED_SHOWN).collect()
+}
+
 /// The way to release a replica whose host path or anonymous volume keeps it on a node that is out of
 /// service.
 pub(crate) fn home_warning(state: &State, id: &JobId, job: &Job) -> Option<String> {
     let is_out = |node| state.node(node).is_some_and(|node| !node.is_in_service());
-    let (index, home) = state.data_homes(id, job).find(|(_, home)| is_out(&home.node))?;
+    let (index, home) = state.data_homes(job).find(|(_, home)| is_out(&home.node))?;
     let mount = home.mounts(job.spec()).next()?;
-    let key =
-        if job.spec().is_compose() { "x-orch: { disposable: true }" } else { "disposable: true" };
+    let key = disposable_key(state, id);
     let remedy = match mount {
         DataMount::HostPath(_) => format!("add {key} to its mount"),
         DataMount::Anonymous(path) => {

@@ -272,12 +272,11 @@ fn overwrite_warnings(state: &State, order: &MoveOrder, members: &MoveMembers) -
     warnings
 }
 
-/// The anonymous volumes of a stopped service that is not Compose's, which its next start lacks on
-/// any node.
+/// The anonymous volumes of a stopped app of Marathon, which its next start lacks on any node.
 fn ended_volumes(state: &State, id: &JobId, reader: &ProjectName) -> Vec<String> {
     let Some(job) = state.job(id) else { return Vec::new() };
     let spec = job.spec();
-    if job.active() || spec.is_compose() || !matches!(spec.kind, JobKind::Service { .. }) {
+    if job.active() || spec.passes_on_anonymous() || !matches!(spec.kind, JobKind::Service { .. }) {
         return Vec::new();
     }
     let paths = spec.tasks.iter().flat_map(|task| {

@@ -58,8 +58,7 @@ fn a_mounted_disk_survives_a_removal_a_restore_and_a_purge() {
     shell.run("! orch volume rm shop_data --yes").ok().says(&["unmount it first"]);
     shell.run("! orch volume restore shop_data file").ok();
     shell.run("orch stop shop/db --purge --wait").ok();
-    // Only its log shows that the agent has come to the anonymous volume.
-    shell.wait(&format!("grep '{anonymous}.*unmount' {}/n1.log", site.cluster.path().display()));
+    shell.run(&format!("! orch volume rm {anonymous} -p shop --yes")).ok().says(&["unmount it"]);
     shell.run(&format!("[ -e {uploads}/photo ]; orch run compose.yaml")).ok();
     site.has_rows("shop/db", "n1", 2000);
 }

@@ -104,7 +104,7 @@ fn a_database_waits_for_a_disk_that_is_not_mounted_after_a_reboot() {
 
 #[test]
 #[ignore = "scripts/test --slow volume-faults"]
-fn a_move_or_drain_takes_the_volume_of_an_image_along_or_names_it() {
+fn a_move_or_drain_takes_the_volume_of_an_image_along() {
     const DECLARING: &str = "declaring:1";
     let build = |site: &DatabaseSite, node: &str| {
         let docker = site.docker(node);
@@ -126,18 +126,12 @@ fn a_move_or_drain_takes_the_volume_of_an_image_along_or_names_it() {
 
     // The named volume of a job file is below the directory in which its image has the data.
     site.write_service("db", &site.task(DECLARING, "'data:/www/data'"), "");
-    shell.run("orch run db.yaml").ok().says(&["declares a volume at /www"]);
+    shell.run("orch run db.yaml").ok();
     shell.wait(&sql("db", CREATE));
-    shell.run("orch node eligible n1").ok();
-    for (command, code) in [
-        ("volume move data --to n1 --dry-run", 4),
-        ("volume move data --to n1", 4),
-        ("node drain n2 --dry-run", 1),
-        ("node drain n2 --wait", 1),
-    ] {
-        shell.run(&format!("orch {command}")).code(code).says(&["anonymous volume at /www"]);
-    }
+    shell.run("orch restart db; orch node eligible n1").ok();
     site.has_rows("db", "n2", 1000);
+    shell.run("orch node drain n2 --wait").ok();
+    site.has_rows("db", "n1", 1000);
     site.has_rows("shop/db", "n1", 2000);
 }
 

@@ -11,16 +11,12 @@ fn notes(keys: &str, text: &str) -> Vec<String> {
 
 #[test]
 fn the_key_in_a_note_avoids_it() {
-    for (keys, text) in [
-        ("user: me", "is started again if it fails"),
-        ("x-orch: { expose: { 80: { host: a.example.org } } }", "is down during its update"),
-    ] {
-        let found = notes(keys, text);
-        let [note] = found.as_slice() else { panic!("{keys}: {found:?}") };
-        let key = note.split_once("avoid with ").unwrap().1.strip_suffix(" (a)").unwrap();
-        let left = notes(&format!("{keys}, {key}"), text);
-        assert!(left.is_empty(), "{left:?}");
-    }
+    let text = "is started again if it fails";
+    let found = notes("user: me", text);
+    let [note] = found.as_slice() else { panic!("{found:?}") };
+    let key = note.split_once("avoid with ").unwrap().1.strip_suffix(" (a)").unwrap();
+    let left = notes(key, text);
+    assert!(left.is_empty(), "{left:?}");
 }
 
 #[test]
@@ -34,14 +30,22 @@ fn a_check_that_never_kills_keeps_its_test() {
 }
 
 #[test]
-fn an_outage_is_noted_only_if_no_replica_stays_and_with_what_else_it_needs() {
-    let exposed = |keys: &str| {
+fn an_exposed_service_that_can_have_no_data_is_start_first() {
+    use crate::model::jobs::job::UpdateOrder::{StartFirst, StopFirst};
+    for (keys, order) in [
+        ("user: me", StartFirst),
+        ("volumes: ['/srv/site:/site:ro', /tmp/cache]", StartFirst),
+        ("deploy: { update_config: { order: stop-first } }", StopFirst),
+        ("ports: ['80:80']", StopFirst),
+        ("volumes: ['v:/v']", StopFirst),
+        ("volumes: [/uploads]", StopFirst),
+    ] {
         let expose = "x-orch: { expose: { 80: { host: a.example.org } } }";
-        notes(&format!("{keys}, {expose}"), "is down")
-    };
-    assert!(notes("ports: ['80:80']", "is down").is_empty());
-    assert!(exposed("scale: 2").is_empty());
-    assert_eq!(exposed("deploy: { replicas: 2, update_config: { parallelism: 0 } }").len(), 1);
-    assert!(exposed("ports: ['80:80']")[0].contains("and no host port"));
-    assert!(exposed("volumes: ['v:/v']")[0].contains("may write to its volumes"));
+        let file =
+            format!("services: {{ a: {{ image: x, {keys}, {expose} }} }}\nvolumes: {{ v: }}");
+        let found = good(&file);
+        let job = job(&found, "a");
+        assert_eq!((job.order(), job.shutdown_delay.0 > 0), (order, order == StartFirst), "{keys}");
+    }
+    assert_eq!(service("user: worker").order(), StopFirst);
 }

@@ -1,15 +1,11 @@
-//! The anonymous volumes of Compose services: on which nodes they are, and which were purged.
+//! On which nodes the anonymous volumes of replicas are.
 //!
-//! Agents remove one only if a purge is recorded here. That a job is missing is no reason: it may
-//! have expired, or an older snapshot may have been restored.
-//!
-//! A replica prefers the node that has its anonymous volumes. It is bound to it only once it has
+//! A replica of a Compose service prefers that node. Any replica is bound to it once it has
 //! written to one (`volumes/homes`), or during a drain (`volumes/moves/anonymous`).
 
 use std::sync::Arc;
 
 use crate::format::Rule;
-use crate::limits::PURGES_KEPT;
 use crate::machine::cost;
 use crate::model::jobs::allocation::{AllocStatus, Allocation, Desired};
 use crate::model::jobs::job::{JobKind, JobSpec, TaskSpec};
@@ -17,11 +13,6 @@ use crate::model::name::{AllocId, JobId, NodeName};
 use crate::{ApplyContext, State};
 
 impl State {
-    /// The allocation of a job up to which anonymous volumes were purged.
-    pub fn purged_up_to(&self, job: &JobId) -> Option<AllocId> {
-        self.purges.get(job).copied()
-    }
-
     /// The node with the anonymous volumes of a replica, or else of another job of its group.
     pub fn volume_node(&self, id: &JobId, spec: &JobSpec, index: u32) -> Option<&NodeName> {
         let job = self.jobs.get(id)?;
@@ -84,26 +75,5 @@ impl ApplyContext<'_> {
             job.volumes_left_on = Some(before);
         }
         self.state.put_job(alloc.job.clone(), Arc::new(job));
-    }
-
-    /// Records a purge, so that agents remove the anonymous volumes of a job.
-    pub(crate) fn purge_volumes(&mut self, id: &JobId) {
-        let Ok(mut job) = self.require_job(id) else { return };
-        if !self.state.has(Rule::AnonymousVolumes)
-            || !job.versions.iter().any(|known| known.spec.is_compose())
-        {
-            return;
-        }
-        self.work.add(cost::JOB);
-        self.discard_anonymous(id);
-        (job.volume_nodes, job.volumes_left_on, job.data_homes) = Default::default();
-        self.state.put_job(id.clone(), Arc::new(job));
-        let purges = &mut self.state.purges;
-        purges.insert(id.clone(), AllocId(self.state.next_alloc));
-        if purges.len() > PURGES_KEPT {
-            self.work.add_each(purges.len(), cost::SCAN);
-            let oldest = purges.iter().min_by_key(|(_, alloc)| **alloc).map(|(id, _)| id.clone());
-            oldest.and_then(|id| purges.remove(&id));
-        }
     }
 }

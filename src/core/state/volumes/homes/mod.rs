@@ -1,15 +1,18 @@
-//! The node on which a replica of a service has data outside of named volumes, as its agent reports.
+//! The node on which a replica or a batch job has data outside of named volumes, as its agent reports.
 //!
-//! The replica runs only there, until that node is removed, a move takes the data along, or the job
-//! no longer needs those mounts. `anonymous` has the nodes and purges of all anonymous volumes of
-//! Compose services, with or without data.
+//! It runs only there, until that node is removed, a move takes the data along, or the job no longer
+//! needs those mounts. `anonymous` has the nodes of anonymous volumes, and `purged` those that
+//! outlast their jobs.
 
 mod anonymous;
+mod purged;
 
 use std::sync::Arc;
 
+pub(crate) use self::purged::PurgedDataTable;
+pub use self::purged::PurgedVolume;
 use crate::model::jobs::allocation::{Allocation, Desired};
-use crate::model::jobs::job::JobSpec;
+use crate::model::jobs::job::{JobSpec, TaskSpec, VolumeSource};
 use crate::model::name::{JobId, NodeName};
 use crate::model::volumes::data::{DataHome, DataMount};
 use crate::state::machine::cost;
@@ -19,6 +22,38 @@ impl Job {
     /// Whether data may decide where its replicas run.
     pub fn may_have_data(&self) -> bool {
         self.spec().has_local_data() || !self.data_homes.is_empty()
+    }
+
+    /// Whether two containers of a replica would get the same anonymous volume with data, and the job
+    /// does not ask for that. A job file can't.
+    pub(super) fn stops_first_for_anonymous(&self) -> bool {
+        let spec = self.spec();
+        if !spec.is_compose() {
+            let mut homes = self.volume_nodes.keys().filter_map(|index| self.data_homes.get(index));
+            return homes.any(|home| home.mounts(spec).any(DataMount::is_anonymous));
+        }
+        let may_keep = |declared| spec.tasks.iter().any(|task| task.may_keep_anonymous(declared));
+        let mut pins = self.images.values().flat_map(|pins| pins.all());
+        self.guards_host_data
+            && spec.overlaps_without_data()
+            && (may_keep(&[]) || pins.any(|pin| may_keep(&pin.config.volumes)))
+    }
+
+    /// A home without mounts is removed.
+    fn set_data_home(&mut self, index: u32, home: DataHome) {
+        // A Compose service has its node recorded from its start, with or without data.
+        if self.spec().passes_on_anonymous() && !self.spec().is_compose() {
+            if home.mounts.iter().any(|(_, mount)| mount.is_anonymous()) {
+                self.volume_nodes.insert(index, home.node.clone());
+            } else {
+                self.volume_nodes.remove(&index);
+            }
+        }
+        if home.mounts.is_empty() {
+            self.data_homes.remove(&index);
+        } else {
+            self.data_homes.insert(index, home);
+        }
     }
 
     /// Follows a replica whose anonymous volumes are on another node now.
@@ -32,25 +67,24 @@ impl Job {
 impl State {
     /// Where a replica has such data, if `spec` needs it.
     pub fn data_home(&self, id: &JobId, spec: &JobSpec, index: u32) -> Option<&DataHome> {
-        let job = self.job(id).filter(|job| !job.purged)?;
-        let home = job.data_homes.get(&index)?;
-        // The anonymous volumes of a job file end with their container.
-        let is_left = |mount: &DataMount| {
-            matches!(mount, DataMount::HostPath(_))
-                || spec.is_compose()
-                || (job.active() && index < job.replicas())
+        let job = self.job(id)?;
+        let home = match &job.spec().workflow {
+            None => job.data_homes.get(&index)?,
+            Some(workflow) if workflow.plain => job.data_homes.values().next()?,
+            // Steps and the cells of a matrix may each be meant for another node.
+            Some(_) => return None,
         };
-        (self.node(&home.node).is_some() && home.mounts(spec).any(is_left)).then_some(home)
+        self.is_needed(job, spec, home).then_some(home)
     }
 
-    /// The same for each replica of a job's current version.
-    pub fn data_homes<'s>(
-        &'s self,
-        id: &'s JobId,
-        job: &'s Job,
-    ) -> impl Iterator<Item = (u32, &'s DataHome)> {
-        let indices = job.data_homes.keys();
-        indices.filter_map(|index| Some((*index, self.data_home(id, job.spec(), *index)?)))
+    fn is_needed(&self, job: &Job, spec: &JobSpec, home: &DataHome) -> bool {
+        !job.purged && self.node(&home.node).is_some() && home.mounts(spec).next().is_some()
+    }
+
+    /// Those that a job's current version needs: by replica, or numbered for a workflow.
+    pub fn data_homes<'s>(&'s self, job: &'s Job) -> impl Iterator<Item = (u32, &'s DataHome)> {
+        let all = job.data_homes.iter().map(|(index, home)| (*index, home));
+        all.filter(|(_, home)| self.is_needed(job, job.spec(), home))
     }
 
     /// The replicas that have such data on a node, each with one of its mounts.
@@ -59,7 +93,7 @@ impl State {
         node: &'s NodeName,
     ) -> impl Iterator<Item = (&'s JobId, u32, &'s DataMount)> {
         self.jobs().flat_map(move |(id, job)| {
-            let here = self.data_homes(id, job).filter(move |(_, home)| home.node == *node);
+            let here = self.data_homes(job).filter(move |(_, home)| home.node == *node);
             here.filter_map(move |(index, home)| Some((id, index, home.mounts(job.spec()).next()?)))
         })
     }
@@ -81,25 +115,59 @@ impl ApplyContext<'_> {
             return;
         }
         let Some(known) = self.state.jobs.get(&alloc.job) else { return };
-        let before = known.data_homes.get(&alloc.index);
-        let here = before.filter(|home| home.node == alloc.node);
+        let is_step = alloc.grant.attempt.is_some();
+        let mut homes = known.data_homes.iter();
+        // The index of a step is the number of its run.
+        let index = match is_step.then(|| homes.find(|(_, home)| home.node == alloc.node)) {
+            None => alloc.index,
+            Some(Some((index, _))) => *index,
+            Some(None) => known.data_homes.keys().next_back().map_or(0, |last| last + 1),
+        };
+        let here = known.data_homes.get(&index).filter(|home| home.node == alloc.node);
         let mut mounts = here.map(|home| home.mounts.clone()).unwrap_or_default();
         // What a task has found replaces what it, or one of an earlier version, has found before.
-        mounts.retain(|(name, _)| alloc.tasks.get(name).is_some_and(|task| task.data.is_none()));
+        mounts.retain(|(name, mount)| match alloc.tasks.get(name) {
+            _ if is_step => known.spec().all_tasks().any(|task| task.keeps_data(mount)),
+            task => task.is_some_and(|task| task.data.is_none()),
+        });
+        let mut shared_paths = known.shared_paths.clone();
+        let tasks = self.state.spec_of(alloc).map_or(&[][..], |spec| &spec.tasks);
         for (name, found) in looked {
             self.work.add_each(found.len(), cost::LOOKUP);
-            mounts.extend(found.iter().map(|mount| (name.clone(), mount.clone())));
+            let found = found.iter().filter(|mount| {
+                // A path that the inputs of one run have filled in is none of the job.
+                !is_step || known.spec().all_tasks().any(|task| task.keeps_data(mount))
+            });
+            let found = Vec::from_iter(found);
+            for path in tasks.iter().filter(|task| task.name == *name).flat_map(created_paths) {
+                if found.contains(&&DataMount::HostPath(path.clone())) {
+                    shared_paths.remove(path);
+                } else {
+                    shared_paths.insert(path.clone());
+                }
+            }
+            mounts.extend(found.into_iter().map(|mount| (name.clone(), mount.clone())));
         }
-        if here.map_or(mounts.is_empty(), |home| home.mounts == mounts) {
+        shared_paths
+            .retain(|path| known.spec().all_tasks().flat_map(created_paths).any(|it| it == path));
+        let has_changed = here.map_or(!mounts.is_empty(), |home| home.mounts != mounts);
+        if !has_changed && shared_paths == known.shared_paths {
             return;
         }
-        let mut job = Job::clone(known);
-        if mounts.is_empty() {
-            job.data_homes.remove(&alloc.index);
-        } else {
-            job.data_homes.insert(alloc.index, DataHome { node: alloc.node.clone(), mounts });
+        let mut job = Job { shared_paths, ..Job::clone(known) };
+        if has_changed {
+            job.set_data_home(index, DataHome { node: alloc.node.clone(), mounts });
         }
         self.work.add(cost::JOB);
         self.state.put_job(alloc.job.clone(), Arc::new(job));
     }
+}
+
+/// The directories of the host that are made for a task, and that its agent checks for data.
+fn created_paths(task: &TaskSpec) -> impl Iterator<Item = &String> {
+    let created = task.volumes.iter().filter(|mount| task.has_local_data_at(mount));
+    created.filter_map(|mount| match &mount.source {
+        VolumeSource::Path(path) if task.host_data_paths().any(|own| own == path) => Some(path),
+        _ => None,
+    })
 }

@@ -47,8 +47,9 @@ impl State {
         is_replica && alloc.began_at.is_some() && spec.tasks.iter().any(has_paths)
     }
 
-    /// The allocations of a node whose anonymous volumes end with their containers: those that run
-    /// or were the last to, and those that a drain, a move or the loss of the node has ended `since`.
+    /// The allocations of a node whose anonymous volumes may end with their containers, as all but
+    /// Compose's do with an agent of 0.5.0: those that run or were the last to,
+    /// and those that a drain, a move or the loss of the node has ended `since`.
     pub fn container_volume_allocs(
         &self,
         node: &NodeName,
@@ -78,15 +79,15 @@ impl State {
                 == Some(alloc.id)
     }
 
-    /// Whether the anonymous volumes that a replica of a Compose service has on a node are its
-    /// current ones.
+    /// Whether the anonymous volumes that a replica has on a node are its current ones.
     pub fn has_anonymous_on(&self, id: &JobId, index: u32, node: &NodeName) -> bool {
         let Some(job) = self.job(id) else { return false };
         let is_there = job.volume_nodes.get(&index) == Some(node)
             || self.live_in(id, index).any(|alloc| alloc.node == *node);
         is_there
             && !job.purged
-            && job.spec().is_compose()
+            && (job.spec().is_compose()
+                || (job.spec().passes_on_anonymous() && self.has(Rule::DataStamps)))
             && job.spec().kind != JobKind::System
             && self.live_in(id, index).all(|alloc| !alloc.is_active() || alloc.node == *node)
     }

@@ -270,7 +270,7 @@ impl State {
     ) -> Result<(), String> {
         let Some(job) = self.job(id) else { return Ok(()) };
         let spec = job.spec();
-        let here = self.data_homes(id, job).filter(|(_, home)| home.node == *node);
+        let here = self.data_homes(job).filter(|(_, home)| home.node == *node);
         let mut mounts = here.flat_map(|(_, home)| home.mounts(spec));
         let has_host_data = mounts.any(|mount| matches!(mount, DataMount::HostPath(_)));
         let why = match spec.kind {

@@ -17,7 +17,7 @@ use super::options::{self, HostAccess};
 use super::{cgroups, files};
 use crate::agent::tasks::host_paths::{checked_file, checked_path};
 use crate::agent::tasks::host_ports;
-use crate::agent::tasks::launch_spec::{LaunchSpec, StepInputs, VolumeScope, check_addresses};
+use crate::agent::tasks::launch_spec::{LaunchSpec, StepInputs, check_addresses};
 use crate::agent::tasks::runtime::RuntimeError;
 use crate::docker::client::Client as Engine;
 use crate::docker::engine::{
@@ -75,7 +75,7 @@ pub(crate) async fn start(
     wait_for_exchanges(engine, &body).await?;
     directories::prepare(engine, order, &image.reference.id, data_dir).await?;
     subpaths::apply(engine, order, allowed, &mut body.host_config).await?;
-    let with_volumes = order.volumes_of == VolumeScope::Container;
+    let with_volumes = order.lasting_volumes(&image.config.volumes).is_empty();
     let kept = config.write(order).await?;
     let (mut joined, turn) = networks.prepare(engine, order, member).await?;
     podman::isolate_networks(engine, order, allowed).await?;
@@ -126,8 +126,7 @@ pub(crate) async fn start(
         let _ = remove(engine, &id, with_volumes).await;
         return Err(failed);
     }
-    if order.spec.anonymous_volumes(&image.config.volumes).any(|it| order.spec.keeps_anonymous(it))
-    {
+    if order.spec.may_keep_anonymous(&image.config.volumes) {
         crate::docker::volumes::anonymous::mark_new_volumes(engine, &id, &new_volumes).await;
     }
     match start_existing(engine, &id, member).await {

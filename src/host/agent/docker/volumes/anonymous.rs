@@ -1,14 +1,15 @@
-//! Passes the anonymous volumes of a Compose service on from container to container.
+//! Passes the anonymous volumes of a replica on from container to container: all of a Compose
+//! service, and of a job file those that its image declares, once they were written to.
 //!
 //! The agent makes them itself, with labels that name the replica and the path, so that they outlast
-//! containers and the data directory. Those that the engine has made for a container of release
-//! 0.2.0 can't get labels, and are listed in a file. Another file has all that the agent has seen, so
+//! containers and the data directory. Those that the engine has made for the container of an
+//! earlier release can't get labels, and are listed in a file. Another file has all that the agent has seen, so
 //! that it can warn when it has to make one again.
 
 mod contents;
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use bollard::models::{ContainerCreateBody, Mount, MountType, VolumeCreateRequest};
 use bollard::query_parameters::{ListVolumesOptionsBuilder, RemoveVolumeOptions};
@@ -18,21 +19,27 @@ use serde_json::Value;
 use tokio::sync::OnceCell;
 
 pub(in crate::docker) use self::contents::mark_new_volumes;
+use self::contents::{has_data, mount_points};
 use crate::agent::tasks::launch_spec::{LaunchSpec, TaskOwner, VolumeScope};
 use crate::agent::tasks::runtime::RuntimeError;
 use crate::docker::client::Client as Engine;
+use crate::docker::containers::create::remove as remove_container;
 use crate::docker::engine::{
     LABEL_ALLOC, LABEL_CLUSTER, LABEL_JOB, LABEL_NODE, LABEL_TASK, error, owned_by,
 };
 use crate::docker::images::texts;
 use crate::docker::owners::LABEL_PROJECT;
 use crate::docker::records::RecordFile;
+use crate::model::jobs::allocation::ReportKind;
 use crate::model::jobs::container::COMPOSE_SERVICE_LABEL;
+use crate::model::jobs::job::TaskSpec;
 use crate::model::name::{AllocId, JobId, TaskName};
 use crate::rpc::v1::AnonymousVolume;
 
 pub(super) const LABEL_REPLICA: &str = "orch.replica";
 pub(super) const LABEL_TARGET: &str = "orch.target";
+/// Marks a volume that ends with its container unless it was written to.
+const LABEL_RENEWED: &str = "orch.renewed";
 
 /// A task of a replica, in any of its allocations.
 type ReplicaTask = (JobId, u32, TaskName);
@@ -88,8 +95,8 @@ impl AnonymousVolumes {
         body: &mut ContainerCreateBody,
     ) -> Result<Vec<String>, RuntimeError> {
         let mut made = Vec::new();
-        let targets: Vec<&str> = order.spec.anonymous_volumes(declared).collect();
-        if order.volumes_of == VolumeScope::Container || targets.is_empty() {
+        let targets = order.lasting_volumes(declared);
+        if targets.is_empty() {
             return Ok(made);
         }
         let existing = self.all(engine, &order.owner).await?;
@@ -114,7 +121,14 @@ impl AnonymousVolumes {
                 (LABEL_TASK, order.key.task.to_string()),
                 (LABEL_TARGET, target.to_owned()),
             ];
-            let current = newest_of(&existing, order, &identity);
+            let mut current = newest_of(&existing, order, &identity);
+            if let Some(volume) = current
+                && order.renews_anonymous
+                && volume.alloc() != Some(order.key.alloc)
+                && !self.is_passed_on(engine, order, volume, target).await?
+            {
+                current = None;
+            }
             if let Some(last) = newest_of(&seen, order, &identity)
                 && !existing.contains(last)
             {
@@ -132,6 +146,44 @@ impl AnonymousVolumes {
             });
         }
         Ok(made)
+    }
+
+    /// Whether a task gets the volume of an earlier allocation, since that has data.
+    async fn is_passed_on(
+        &self,
+        engine: &Engine,
+        order: &LaunchSpec,
+        VolumeRecord { name, .. }: &VolumeRecord,
+        target: &str,
+    ) -> Result<bool, RuntimeError> {
+        if !order.spec.keeps_anonymous(target) {
+            return Ok(false);
+        }
+        let filters = [("volume".to_owned(), vec![name.clone()])];
+        let users = engine.list_whole_rows(true, false, &filters).await?;
+        let ignored = Vec::from_iter(users.iter().flat_map(|user| mount_points(user, target)));
+        if !has_data(engine, name, ignored).await? {
+            // A start that has failed leaves no container with which it would end.
+            if users.is_empty() {
+                self.remove(engine, name).await;
+            }
+            return Ok(false);
+        }
+        let own = order.key.alloc.to_string();
+        let is_other_writer = |user: &Value| {
+            matches!(user["State"].as_str(), Some("running" | "paused"))
+                && user["Labels"][LABEL_ALLOC].as_str().is_some_and(|alloc| alloc != own)
+        };
+        // The servers stop the other one as soon as they know of its data, except beside a canary.
+        if !order.spec.is_compose() && users.iter().any(is_other_writer) {
+            let text = format!(
+                "waiting for the old container to stop, which has data in the anonymous volume at \
+                 {target}; if that is a cache, add this to its volumes: {{ type: volume, target: \
+                 {target}, disposable: true }}"
+            );
+            return Err(RuntimeError::VolumeNotReady(ReportKind::WaitingForJob, text));
+        }
+        Ok(true)
     }
 
     /// The warning for a task that has started without volumes which it had on this node.
@@ -153,7 +205,8 @@ impl AnonymousVolumes {
         let row = |volume: VolumeRecord| {
             let job = volume.labels.get(LABEL_JOB)?.clone();
             let alloc = volume.alloc()?.0;
-            Some(AnonymousVolume { name: volume.name, job, alloc })
+            let target = volume.labels.get(LABEL_TARGET)?.clone();
+            Some(AnonymousVolume { name: volume.name, job, alloc, target })
         };
         self.all(engine, owner).await?;
         Ok(self.seen_by(owner).await.into_iter().filter_map(row).collect())
@@ -168,10 +221,22 @@ impl AnonymousVolumes {
         }
         match engine.remove_volume(name, None::<RemoveVolumeOptions>).await.map_err(error) {
             Ok(()) | Err(RuntimeError::NotFound(_)) => {
-                tracing::info!(name, "removed an anonymous volume of a purged job");
+                tracing::info!(name, "removed an anonymous volume");
                 self.forget(name).await;
             }
             Err(error) => tracing::debug!(name, %error, "can't remove an anonymous volume yet"),
+        }
+    }
+
+    /// The same, unless a task has written to it. `ignored` are mount points in it.
+    pub(crate) async fn remove_unwritten(
+        &self,
+        engine: &Engine,
+        name: &str,
+        ignored: Vec<PathBuf>,
+    ) {
+        if has_data(engine, name, ignored).await.is_ok_and(|has_data| !has_data) {
+            self.remove(engine, name).await;
         }
     }
 
@@ -264,19 +329,49 @@ impl AnonymousVolumes {
         volume
     }
 
-    /// Whether a container has a volume that the engine would remove with it, and must not.
-    pub(crate) async fn are_at_risk(
+    /// Records the volumes that the engine has made for the container of a job file's service, where
+    /// they can have data.
+    async fn adopt_declared(&self, container: &Value, spec: &TaskSpec) {
+        let mut found = made_by_engine(container);
+        found.retain(|volume| {
+            !spec.is_compose() && spec.keeps_anonymous(&volume.labels[LABEL_TARGET])
+        });
+        if found.is_empty() {
+            return;
+        }
+        for volume in &mut found {
+            volume.labels.insert(LABEL_RENEWED.to_owned(), "true".to_owned());
+        }
+        self.remember(&found).await;
+        let add = |all: &mut Vec<VolumeRecord>| {
+            found.retain(|volume| !all.contains(volume));
+            all.extend(found);
+        };
+        self.unlabelled.update(add).await;
+    }
+
+    /// Removes a container, with the volumes that no later one gets.
+    pub(crate) async fn remove_container(
         &self,
         engine: &Engine,
-        container: &str,
-    ) -> Result<bool, RuntimeError> {
+        id: &str,
+    ) -> Result<(), RuntimeError> {
         let unlabelled = self.unlabelled.read(<[_]>::to_vec).await;
-        if unlabelled.is_empty() {
-            return Ok(false);
+        let mut renewed = self.seen.read(<[_]>::to_vec).await;
+        renewed.retain(|volume| volume.labels.contains_key(LABEL_RENEWED));
+        if unlabelled.is_empty() && renewed.is_empty() {
+            return remove_container(engine, id, true).await;
         }
-        let container = inspect(engine, container).await?;
-        Ok(mounts(&container)
-            .any(|mount| unlabelled.iter().any(|volume| mount["Name"] == volume.name)))
+        let container = inspect(engine, id).await?;
+        let is_mounted =
+            |volume: &&VolumeRecord| mounts(&container).any(|it| it["Name"] == volume.name);
+        // The engine would remove one that it has made itself.
+        remove_container(engine, id, !unlabelled.iter().any(|volume| is_mounted(&volume))).await?;
+        for volume in Vec::from_iter(renewed.iter().filter(is_mounted)) {
+            let target = volume.labels.get(LABEL_TARGET).map_or("", String::as_str);
+            self.remove_unwritten(engine, &volume.name, mount_points(&container, target)).await;
+        }
+        Ok(())
     }
 }
 
@@ -320,8 +415,11 @@ async fn create(
         (LABEL_PROJECT, order.job.project.to_string()),
         (LABEL_ALLOC, order.key.alloc.to_string()),
     ];
-    let labels: Vec<_> =
+    let mut labels: Vec<_> =
         identity.into_iter().chain(origin).chain(labels_of(&order.owner)).collect();
+    if !order.spec.is_compose() {
+        labels.push((LABEL_RENEWED, "true".to_owned()));
+    }
     let request = VolumeCreateRequest {
         name: Some(name.clone()),
         labels: Some(

@@ -10,6 +10,7 @@ use crate::agent::docker::engine::Docker;
 use crate::agent::tasks::runtime::RuntimeError;
 use crate::agent::volumes::data::{AnonymousDirectory, is_written, mark_filled};
 use crate::agent::volumes::store::{VolumeStore as _, blocking};
+use crate::model::jobs::job::TaskSpec;
 use crate::rpc::v1::{AnonymousContents, CheckedVolume, EngineVolume};
 
 impl Docker {
@@ -24,13 +25,20 @@ impl Docker {
         for volume in listed {
             if volume.of_cluster && !volume.job.is_empty() {
                 let name = volume.name.clone();
-                let has_files = self.has_files(&name, Vec::new()).await;
+                let filters = [("volume".to_owned(), vec![name.clone()])];
+                let users = self.engine.list_whole_rows(true, false, &filters).await?;
+                let ignored = users.iter().flat_map(|user| mount_points(user, &volume.target));
+                let ignored = Vec::from_iter(ignored);
+                let has_files = self.has_files(&name, ignored).await;
                 volumes.push(CheckedVolume { name, has_files, ..CheckedVolume::default() });
             }
         }
         for (allocation, container) in containers {
             let found = inspect(&self.engine, &container).await?;
             for (name, target) in unnamed_volumes(&found) {
+                if listed.iter().any(|it| it.name == name && !it.job.is_empty()) {
+                    continue;
+                }
                 let has_files = self.has_files(&name, mount_points(&found, &target)).await;
                 let container = container.clone();
                 volumes.push(CheckedVolume { name, has_files, allocation, container, target });
@@ -43,8 +51,10 @@ impl Docker {
     pub(in crate::docker) async fn volume_directories(
         &self,
         container: &str,
+        spec: &TaskSpec,
     ) -> Result<Vec<AnonymousDirectory>, RuntimeError> {
         let found = inspect(&self.engine, container).await?;
+        self.anonymous.adopt_declared(&found, spec).await;
         let each = mounts(&found).filter(|mount| mount["Type"] == "volume").filter_map(|mount| {
             let target = mount["Destination"].as_str()?.to_owned();
             let path = mount["Source"].as_str()?.into();
@@ -58,6 +68,20 @@ impl Docker {
         let root = self.directory(Some(name)).await.ok()?.path;
         blocking(move || is_written(&root, &ignored)).await.ok()
     }
+}
+
+/// Whether a task has written to a volume, or the agent can't read it. `ignored` are mount points.
+pub(super) async fn has_data(
+    engine: &Engine,
+    name: &str,
+    ignored: Vec<PathBuf>,
+) -> Result<bool, RuntimeError> {
+    let volume: Value = match engine.get(&format!("/volumes/{name}")).await {
+        Err(RuntimeError::NotFound(_)) => return Ok(false),
+        found => found?,
+    };
+    let Some(root) = volume["Mountpoint"].as_str().map(PathBuf::from) else { return Ok(true) };
+    Ok(blocking(move || is_written(&root, &ignored)).await.unwrap_or(true))
 }
 
 /// Marks the volumes of a container that were made with it, just before its first start. `created`
@@ -85,7 +109,7 @@ fn unnamed_volumes(container: &Value) -> Vec<(String, String)> {
 
 /// The paths in the volume at `target` at which the container has other mounts. The engine creates
 /// an empty file or directory for each.
-fn mount_points(container: &Value, target: &str) -> Vec<PathBuf> {
+pub(super) fn mount_points(container: &Value, target: &str) -> Vec<PathBuf> {
     let all = mounts(container).filter_map(|mount| mount["Destination"].as_str());
     all.filter_map(|path| Some(Path::new(path).strip_prefix(target).ok()?.to_owned())).collect()
 }
