@@ -48,6 +48,15 @@ fn main() -> ExitCode {
     {
         return ExitCode::from(u8::from(orch::agent::volumes::pause_guard::run(request).is_none()));
     }
+    if let [_, command, request] = &words[..]
+        && command == orch::agent::volume_helper::COMMAND
+    {
+        let Err(error) = orch::agent::volume_helper::run(request) else {
+            return ExitCode::SUCCESS;
+        };
+        let _ = std::io::Write::write_all(&mut std::io::stderr(), error.to_string().as_bytes());
+        return ExitCode::FAILURE;
+    }
     if let [_, command, dir] = &words[..]
         && command == orch::agent::networks::stand_in::COMMAND
     {

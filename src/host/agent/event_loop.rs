@@ -43,7 +43,6 @@ use super::tasks::host_names::HostNames;
 use super::tasks::launch_spec::{TaskKey, TaskOwner};
 use super::tasks::runtime::{ListedTask, Runtime, RuntimeError};
 use super::tasks::usage::UsageMeter;
-use super::volumes::check::MountEntry;
 use crate::env::{Env, Offload};
 use crate::limits::{AGENT_QUEUE_MAX, AGENT_STARTS_AT_ONCE};
 use crate::model::jobs::job::TaskSpec;
@@ -60,7 +59,6 @@ pub(crate) mod entry;
 mod hooks;
 mod inspections;
 mod journal;
-mod mount_watch;
 mod poll;
 mod probes;
 mod questions;
@@ -75,7 +73,6 @@ mod scans;
 mod secrets;
 mod start;
 mod starts;
-mod volume_checks;
 
 /// Interval of full listings, which find changes that no notice reported.
 const LIST_INTERVAL: Duration = Duration::from_secs(30);
@@ -258,8 +255,6 @@ async fn run_agent(
         sandboxes,
         hooks: hooks::HookTasks::default(),
         start_cancels: BTreeMap::new(),
-        volumes_checked: BTreeSet::new(),
-        mount_table: watch::channel(Vec::new()).0,
         probes: BTreeMap::new(),
         host_names: BTreeMap::new(),
         strays: BTreeSet::new(),
@@ -327,9 +322,6 @@ struct EventLoop {
     hooks: hooks::HookTasks,
     /// Cancels starts in flight.
     start_cancels: BTreeMap<TaskKey, CancellationToken>,
-    /// The tasks whose volumes this agent has checked, at their start or later.
-    volumes_checked: BTreeSet<TaskKey>,
-    mount_table: watch::Sender<Vec<MountEntry>>,
     probes: BTreeMap<(TaskKey, CheckKind), AbortOnDropHandle<()>>,
     host_names: BTreeMap<AllocId, Arc<HostNames>>,
     /// Handles of stray tasks that are being removed.
@@ -413,8 +405,6 @@ impl EventLoop {
                             _ = usage.tick(), if !self.sampling => self.sample(),
                             _ = hooks.tick() => {
             self.reconcile_hooks();
-            self.read_mount_table();
-            self.check_running_volumes();
             self.remove_unused_secrets();
                             }
                         }

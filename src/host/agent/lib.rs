@@ -48,6 +48,7 @@ mod volume_sessions;
 pub mod volumes;
 
 pub use docker::parse_podman_log;
+pub use docker::volume_helper;
 pub use error::AgentError;
 pub use event_loop::entry::{run, run_reloading, run_with, stop_leftover_tasks};
 pub use event_loop::recovery::{StartupInfo, startup_info};

@@ -23,6 +23,13 @@ pub use self::agent_error::AgentErrorCode;
 use crate::model::name::NameError;
 use crate::model::servers::Server;
 
+impl v1::EngineVolume {
+    /// None if its agent has not read it.
+    pub fn found_stamp(&self) -> Option<model::volumes::stamp::FoundStamp> {
+        unpack(&self.stamp).ok()
+    }
+}
+
 impl From<Server> for v1::ServerInfo {
     fn from(server: Server) -> Self {
         Self {

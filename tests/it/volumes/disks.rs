@@ -3,19 +3,15 @@
 use std::io::{self, Read as _, Write as _};
 use std::net::Shutdown;
 use std::os::unix::net::{UnixListener, UnixStream};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::thread;
 
 use crate::support::docker::{Volumes, docker, require_image, wait_for_removal};
 use crate::support::shell::Shell;
-use crate::support::{Cluster, SmallDisk, program};
+use crate::support::{Cluster, program};
 
-/// A squashfs with one file, in Base64 and without its padding.
-const SQUASHFS: &str = "\
-    aHNxcwIAAAAAAAAAAAACAAAAAAABABEAUAIBAAQAAAAkAAAAAAAAAKwAAAAAAAAApAAAAAAAAAD/\
-    /////////2IAAAAAAAAAiwAAAAAAAACeAAAAAAAAAP//////////MQonAHjaY2JYwsgABSBGAhD/\
-    BwIQnwmCGRkZ3sLVMCHREkDMDMQAFioGGBEAeNpjYIAARijNBMRpAACSAGoEgAAAAACeAAAAAAAAAA==";
+const STAMPED: &str = "orch volume status data -o json | jq -e '.[0].record.stamped_at'";
 
 /// A directory that stands for a disk; unmounted when dropped.
 pub(super) struct BindMount(String);
@@ -38,10 +34,8 @@ impl Drop for BindMount {
 enum RelayFault {
     /// Removes a volume just before a container that expects it is created.
     RemoveVolume(String),
-    /// Refuses the images of temporary containers, as an authorization plugin may.
-    RefuseImports,
-    /// Refuses both kinds of containers that probe a volume, unless this file exists.
-    RefuseProbes(PathBuf),
+    /// Refuses the containers that read a stamp, as an authorization plugin may.
+    RefuseHelpers,
 }
 
 /// Relays a socket to the engine.
@@ -68,15 +62,8 @@ fn relay(mut agent: UnixStream, fault: &RelayFault) -> io::Result<()> {
     let mut buffer = vec![0; 1 << 16];
     while let Ok(length @ 1..) = agent.read(&mut buffer) {
         let text = String::from_utf8_lossy(&buffer[..length]);
-        let is_import = text.contains("/images/create?fromSrc");
-        let is_refused = match fault {
-            RelayFault::RemoveVolume(_) => false,
-            RelayFault::RefuseImports => is_import,
-            RelayFault::RefuseProbes(permit) => {
-                let probes = ["repo=orch-mount-table", "create?name=orch-volume-probe"];
-                !permit.exists() && probes.iter().any(|request| text.contains(request))
-            }
-        };
+        let is_refused = matches!(fault, RelayFault::RefuseHelpers)
+            && text.contains("create?name=orch-volume-helper");
         if is_refused {
             agent.write_all(
                 b"HTTP/1.1 403 Forbidden\r\nConnection: close\r\nContent-Length: 6\r\n\r\ndenied",
@@ -118,6 +105,14 @@ fn hide_from_agent(cluster: &mut Cluster, volumes: &str) {
     cluster.start_member("n1");
 }
 
+/// Runs a command, and waits until the servers have recorded a later stamp of a volume.
+fn wait_for_rise(shell: &Shell, volume: &str, command: &str) {
+    let stamped = STAMPED.replace("data", volume);
+    let before = shell.run(&stamped).ok().stdout;
+    shell.run(command).ok();
+    shell.wait(&format!("[ \"$({stamped})\" != '{}' ]", before.trim()));
+}
+
 /// A server that soon notices when a disk returns.
 fn quick_server() -> Cluster {
     let mut cluster = Cluster::empty();
@@ -144,16 +139,16 @@ fn a_process_waits_for_the_disk_to_which_its_files_were_moved() {
     // A backup or save compares with the identity that the leader has recorded.
     shell.run("orch stop db --wait; orch volume save data a; orch volume restore data a").ok();
 
-    shell.run(&format!("mkdir disk; mv {volume}/starts disk")).ok();
+    shell.run(&format!("cp -a {volume} disk; rm {volume}/starts")).ok();
     let disk = BindMount::new(&shell, "disk", &volume);
     shell.run("orch restart db --detach").ok();
     has_starts(2);
     shell.run("orch stop db --wait").ok();
 
     drop(disk);
-    shell.run("! orch volume save data b").ok().says(&["not the one with its data"]);
+    shell.run("orch volume save data b").ok().says(&["may lack later writes"]);
     shell.run("orch restart db --detach").ok();
-    shell.wait("orch status db | grep 'may not be mounted'");
+    shell.wait("orch status db | grep 'bring back that data'");
     shell.run(&format!("[ ! -e {volume}/starts ]")).ok();
 
     let disk = BindMount::new(&shell, "disk", &volume);
@@ -167,32 +162,21 @@ fn a_process_waits_for_the_disk_to_which_its_files_were_moved() {
     shell.run("orch stop db --wait").ok();
     drop(next);
     shell.run("orch restart db --detach").ok();
-    shell.wait("orch status db | grep 'may be outdated: orch volume reset data --node n1'");
+    shell.wait("orch volume status data | grep 'orch volume reset data --node n1'");
     has_starts(3);
     shell.run("orch volume reset data").ok();
     has_starts(4);
 
-    // A mount is the program's own only if all its files are in the volume.
-    shell.run(&format!("mkdir lower {volume}/sub; echo > lower/rows")).ok();
-    let store = Path::new(&volume).join("store");
-    let layers = SmallDisk::mount(&store, "1m");
-    let store = store.display();
-    shell.run(&format!("cd {store}; mkdir lower upper work; echo > lower/rows")).ok();
-    let mount_until_restart = |lower: &str| {
-        let options = format!("lowerdir={lower},upperdir={store}/upper,workdir={store}/work");
-        shell.run(&format!("mount -t overlay -o {options} overlay {volume}/sub")).ok();
-        let overlay = BindMount(format!("{volume}/sub"));
-        shell.run("orch volume ls").ok();
-        drop(overlay);
-        shell.run("orch stop db --wait; orch restart db --detach").ok();
-    };
-    mount_until_restart(&format!("{store}/lower"));
-    has_starts(5);
-    mount_until_restart("$PWD/lower");
-    shell.wait("orch status db | grep 'may not be mounted'");
+    // Files that were copied without their attributes need a reset.
+    shell.run("orch stop db --wait; cp -r disk plain").ok();
+    let plain = BindMount::new(&shell, "plain", &volume);
+    shell.run("! orch volume save data c").ok().says(&["not the one with its data"]);
+    shell.run("orch restart db --detach").ok();
+    shell.wait("orch status db | grep 'may be outdated: orch volume reset data --node n1'");
+    shell.run("orch volume reset data").ok();
     has_starts(5);
     shell.run("orch stop db --purge --wait").ok();
-    drop(layers);
+    drop(plain);
     drop(disk);
 }
 
@@ -214,29 +198,21 @@ fn a_disk_that_is_mounted_while_a_process_runs_is_recorded() {
          command: [sh, -c, 'echo >> db/starts; exec sleep 999']\nvolumes: ['data:db']\n",
     );
     has_starts(1);
-    // The listing that follows a start could find one of them.
-    let _disks = ["index", "wal"].map(|name| {
-        let disk = mount(name);
-        shell.wait(&format!("grep '\"{name}\"' {directory}/volume-directories/process-*"));
-        disk
-    });
-
+    shell.wait(STAMPED);
     let disk = mount("sub");
     shell.run("orch stop db --wait").ok();
     drop(disk);
     shell.run("orch restart db --detach").ok();
-    shell.wait("orch volume status data 2>&1 | grep 'subdirectory sub is not the one'");
+    shell.wait("orch volume status data 2>&1 | grep 'disk of subdirectory sub of volume data'");
     shell.wait("[ $(orch volume status data 2>&1 | grep -o 'volume reset' | wc -l) = 1 ]");
     has_starts(1);
     let _disk = mount("sub");
     has_starts(2);
 
-    // A squashfs whose file is in the volume is no disk, also after the task.
-    shell.write("image", SQUASHFS);
-    let unpack = format!("base64 -d image > {volume}/image; cd {volume}; truncate -s 4096 image");
-    shell.run(&format!("{unpack}; mkdir own; mount -t squashfs -o loop,ro image own")).ok();
+    // What a program mounts for its own run is no disk.
+    shell.run(&format!("mkdir {volume}/own; mount -t tmpfs none {volume}/own")).ok();
     let own = BindMount(format!("{volume}/own"));
-    shell.run("orch stop db --wait; orch volume ls").ok();
+    shell.run("orch stop db --wait").ok();
     drop(own);
     shell.run("orch restart db --detach").ok();
     has_starts(3);
@@ -257,20 +233,17 @@ fn a_job_waits_on_an_older_copy_of_its_agents_data_directory() {
          command: [sh, -c, 'echo >> db/starts; exec sleep 999']\nvolumes: ['data:db']\n",
     );
     has_starts(1);
+    shell.wait(STAMPED);
     shell.run("orch stop db --wait").ok();
     cluster.stop("n1");
     shell.run(&format!("cp -a {directory} old")).ok();
     cluster.start_member("n1");
-    shell.run("orch restart db --detach").ok();
-    has_starts(2);
-    shell.run("orch stop db --wait").ok();
-    // The leader lists a node once at a time, so it has recorded a mark when it asks for the next.
-    let record = format!("cat {directory}/volume-directories/process-*");
-    shell.wait(&format!("{record} | grep '\"is_written\":false'"));
-    shell.run("orch restart db --detach").ok();
-    has_starts(3);
-    shell.run("orch stop db --wait").ok();
-    shell.wait(&format!("{record} | grep '\"is_written\":false'"));
+    // The first rise may be one that the copy has too.
+    for starts in [2, 3] {
+        wait_for_rise(&shell, "data", "orch restart db --detach");
+        has_starts(starts);
+        shell.run("orch stop db --wait").ok();
+    }
 
     cluster.stop("n1");
     shell.run(&format!("rm -r {directory}; mv old {directory}; orch restart db --detach")).ok();
@@ -293,7 +266,7 @@ fn a_job_waits_on_an_older_copy_of_its_agents_data_directory() {
     shell.run(&format!("orch backup put b --to n2:{root}/b --password-file pw --every 3650d")).ok();
     let moves = "orch volume move data --to n2 && orch volume move data --to n1";
     for change in ["orch volume restore data file --node n1", moves] {
-        shell.wait(&format!("{record} | grep '\"is_written\":false'"));
+        shell.wait(STAMPED);
         cluster.stop("n1");
         shell.run(&format!("cp -a {directory} old")).ok();
         cluster.start_member("n1");
@@ -345,25 +318,20 @@ fn a_container_waits_for_a_removed_volume_and_for_a_disk_that_its_agent_cannot_r
     let volumes = engine_volumes(&shell);
     let data = format!("{volumes}/{name}/_data");
     shell.wait(&format!("test -s {data}/starts; orch volume status {name} | grep 'n1: present'"));
-    // A disk that is mounted while it runs is recorded.
-    shell.run(&format!("mkdir wal {data}/wal")).ok();
-    let wal = BindMount::new(&shell, "wal", &format!("{data}/wal"));
-    let records = cluster.member("n1").data_dir.join("volume-directories").display().to_string();
-    shell.wait(&format!("grep -r '\"wal\"' {records}"));
-    drop(wal);
-    shell.run(&format!("rmdir {data}/wal")).ok();
-    shell.run(&format!("orch stop db --wait; mkdir disk; mv {data}/starts disk")).ok();
+    shell.wait(&STAMPED.replace("data", &name));
+    shell.run(&format!("orch stop db --wait; cp -a {data} disk; rm {data}/starts")).ok();
     let disk = BindMount::new(&shell, "disk", &data);
     shell.run(&format!("! orch volume rm {name} --yes")).ok().says(&["unmount it first"]);
 
     hide_from_agent(&mut cluster, &volumes);
     shell.run("orch restart db --detach").ok();
     shell.wait("[ $(wc -l < disk/starts) = 2 ]");
-    shell.run("orch stop db --wait").ok();
+    wait_for_rise(&shell, &name, "orch restart db");
+    shell.run("orch stop db --wait; sed -i 1d disk/starts").ok();
 
     drop(disk);
     shell.run("orch restart db --detach").ok();
-    shell.wait("orch status db | grep 'may not be mounted'");
+    shell.wait("orch status db | grep 'bring back that data'");
     shell.run(&format!("[ ! -e {data}/starts ]")).ok();
     let disk = BindMount::new(&shell, "disk", &data);
     shell.wait("[ $(wc -l < disk/starts) = 3 ]");
@@ -376,7 +344,7 @@ fn a_container_waits_for_a_removed_volume_and_for_a_disk_that_its_agent_cannot_r
     // The directory below the mount point has old files.
     drop(disk);
     shell.run(&format!("echo > {data}/starts; orch restart db --detach")).ok();
-    shell.wait(&format!("orch status db | grep 'may be outdated: orch volume reset {name}'"));
+    shell.wait(&format!("orch volume status {name} | grep 'orch volume reset {name}'"));
     shell.run(&format!("[ $(wc -l < {data}/starts) = 1 ]")).ok();
     shell.run(&format!("orch volume reset {name}")).ok();
     shell.wait(&format!("[ $(wc -l < {data}/starts) = 2 ]"));
@@ -399,57 +367,18 @@ fn run_behind_relay(cluster: &mut Cluster, name: &str, fault: RelayFault) -> Str
     let volumes = engine_volumes(&shell);
     let data = format!("{volumes}/{name}/_data");
     shell.wait(&format!("test -s {data}/starts; orch volume status {name} | grep 'n1: present'"));
+    shell.wait(&STAMPED.replace("data", name));
     hide_from_agent(cluster, &volumes);
     data
 }
 
 #[test]
-fn the_image_of_a_task_shows_its_disk_if_the_engine_refuses_the_shell_of_the_host() {
-    let name = format!("image{}", std::process::id());
-    let _volumes = Volumes(name.clone());
-    let mut cluster = quick_server();
-    let data = run_behind_relay(&mut cluster, &name, RelayFault::RefuseImports);
-    let shell = Shell::admin(&cluster);
-    let reset = format!("orch status db | grep 'may be outdated: orch volume reset {name}'");
-
-    // The times of files don't matter.
-    shell.run(&format!("orch stop db --wait; touch -d @1 {data}/starts {data}")).ok();
-    shell.run("orch restart db --detach").ok();
-    shell.wait(&format!("[ $(wc -l < {data}/starts) = 2 ]"));
-
-    // The files are copied to a disk, and stay below its mount point.
-    shell.run(&format!("orch stop db --wait; cp -a {data} disk")).ok();
-    let disk = BindMount::new(&shell, "disk", &data);
-    shell.run("orch restart db --detach").ok();
-    shell.wait(&reset);
-    shell.run(&format!("orch volume reset {name}")).ok();
-    shell.wait("[ $(wc -l < disk/starts) = 3 ]");
-    shell.run("orch stop db --wait").ok();
-
-    drop(disk);
-    shell.run(&format!("touch {data}/starts {data}; orch restart db --detach")).ok();
-    shell.wait(&reset);
-    shell.run(&format!("[ $(wc -l < {data}/starts) = 2 ]")).ok();
-    let _disk = BindMount::new(&shell, "disk", &data);
-    shell.wait("[ $(wc -l < disk/starts) = 4 ]");
-    shell.run("orch stop db --wait").ok();
-}
-
-#[test]
-fn a_container_waits_if_no_mounts_can_be_read_unless_its_host_has_no_disks() {
+fn a_container_waits_if_no_stamp_can_be_read_unless_its_host_has_no_disks() {
     let name = format!("unread{}", std::process::id());
     let _volumes = Volumes(name.clone());
     let mut cluster = quick_server();
-    let permit = cluster.path().join("permit");
-    let data = run_behind_relay(&mut cluster, &name, RelayFault::RefuseProbes(permit.clone()));
+    let data = run_behind_relay(&mut cluster, &name, RelayFault::RefuseHelpers);
     let shell = Shell::admin(&cluster);
-    shell
-        .wait(&format!("orch status db | grep ' healthy .*check that the disks of volume {name}'"));
-    // The check is repeated by itself.
-    std::fs::write(&permit, "").unwrap();
-    shell.wait("orch status db > status && ! grep 'check that the disks' status");
-    std::fs::remove_file(&permit).unwrap();
-
     shell.run("orch stop db --wait").ok();
     let unchecked = "can't check that its disks are mounted";
     shell.run(&format!("orch volume save {name} a")).ok().says(&[unchecked]);
@@ -469,42 +398,14 @@ fn a_container_waits_if_no_mounts_can_be_read_unless_its_host_has_no_disks() {
     let flags = ["--no-volume-disks", "--volume-root", root.as_str()];
     cluster.arguments("n1").extend(flags.map(str::to_owned));
     cluster.start_member("n1");
+    // Its stamp can no longer show that it is the right disk.
+    shell.wait(&format!("orch status db | grep 'may be outdated: orch volume reset {name}'"));
+    shell.run(&format!("orch volume reset {name}")).ok();
     shell.wait(&format!("[ $(wc -l < {data}/starts) = 2 ]"));
-    shell.run("orch stop db --wait").ok();
+    shell.run("orch restart db; orch stop db --wait").ok();
 
-    // Backups and moves need a directory that the agent scans.
+    // Backups and moves need a directory that the agent reaches.
     shell.write("pw", "open sesame\n");
     let put = format!("orch backup put b --to n1:{root}/b --password-file pw");
     shell.run(&format!("! {put}")).ok().says(&["its agent can't reach"]);
-}
-
-#[test]
-fn a_recorded_disk_that_cannot_be_checked_is_not_saved_and_needs_a_reset() {
-    let name = format!("recorded{}", std::process::id());
-    let _volumes = Volumes(name.clone());
-    let mut cluster = quick_server();
-    let permit = cluster.path().join("permit");
-    std::fs::write(&permit, "").unwrap();
-    let data = run_behind_relay(&mut cluster, &name, RelayFault::RefuseProbes(permit.clone()));
-    let shell = Shell::admin(&cluster);
-    shell.run(&format!("orch stop db --wait; cp -a {data} disk")).ok();
-    let disk = BindMount::new(&shell, "disk", &data);
-    shell.run("orch restart db --detach").ok();
-    shell.wait("[ $(wc -l < disk/starts) = 2 ]");
-    shell.run("orch stop db --wait").ok();
-    std::fs::remove_file(&permit).unwrap();
-    drop(disk);
-    shell.run(&format!("! orch volume save {name} a")).ok().says(&["had a separate disk"]);
-
-    cluster.stop("n1");
-    cluster.arguments("n1").push("--no-volume-disks".to_owned());
-    cluster.start_member("n1");
-    shell.run("orch restart db --detach").ok();
-    shell.wait(&format!("orch status db | grep 'may be outdated: orch volume reset {name}'"));
-    shell.run(&format!("[ $(wc -l < {data}/starts) = 1 ]")).ok();
-    shell.run(&format!("orch volume reset {name}")).ok();
-    shell.wait(&format!("[ $(wc -l < {data}/starts) = 2 ]"));
-    shell.run("orch stop db --wait; orch restart db --detach").ok();
-    shell.wait(&format!("[ $(wc -l < {data}/starts) = 3 ]"));
-    shell.run("orch stop db --wait").ok();
 }

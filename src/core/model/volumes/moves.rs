@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use super::stamp::StampRecord;
 use super::volume::{VolumeId, VolumeIdentity};
 use crate::name::{AllocId, JobId, NodeName, ProjectName};
 use crate::time::{Millis, Timestamp};
@@ -238,6 +239,9 @@ pub struct InactiveCopy {
     /// The replica of an anonymous volume, and the last allocation for which the volume may have
     /// been made.
     pub replica: Option<((JobId, u32), AllocId)>,
+    /// The record that the copy had when a move left it, with which it returns.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stamp: Option<Box<StampRecord>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

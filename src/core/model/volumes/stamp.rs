@@ -33,6 +33,8 @@ pub enum StampRelation {
     Older,
     /// Neither has all the writes of the other.
     Forked,
+    /// The directory has no stamp, as when its disk is not mounted.
+    Absent,
 }
 
 impl StampRelation {
@@ -48,8 +50,7 @@ impl DataStamp {
         let Some(parent) = parent else {
             return Self { branch, generation: 0, at: now, forks: Vec::new() };
         };
-        let forks = std::iter::once((parent.branch, parent.generation));
-        let forks = forks.chain(parent.forks.iter().copied()).take(FORKS_KEPT).collect();
+        let forks = parent.line().take(FORKS_KEPT).collect();
         Self { branch, forks, ..parent.raised(now) }
     }
 
@@ -60,7 +61,7 @@ impl DataStamp {
 
     /// Two copies can reach the same generation, if the reply to a rise was lost. Their times differ.
     fn follows(&self, other: &Self) -> bool {
-        let mut line = std::iter::once((self.branch, self.generation)).chain(self.forks.clone());
+        let mut line = self.line();
         self.at > other.at
             && self.generation > other.generation
             && line.any(|(branch, last)| branch == other.branch && last >= other.generation)
@@ -78,42 +79,226 @@ impl DataStamp {
             StampRelation::Forked
         }
     }
+
+    fn line(&self) -> impl Iterator<Item = (u64, u64)> {
+        std::iter::once((self.branch, self.generation)).chain(self.forks.iter().copied())
+    }
+
+    /// Whether a move, a restore or a consent has begun its branch from the line of the other, which
+    /// knows nothing of that.
+    pub fn has_branched_off(&self, other: &Self) -> bool {
+        let is_known = |branch: u64| other.line().any(|(own, _)| own == branch);
+        !is_known(self.branch) && self.forks.iter().any(|(branch, _)| is_known(*branch))
+    }
+
+    /// Whether the two have forked from a branch that both still name.
+    pub fn has_parted_from(&self, other: &Self) -> bool {
+        self.compare(other) == StampRelation::Forked
+            && self.line().any(|(own, _)| other.line().any(|(branch, _)| branch == own))
+    }
+
+    /// Its form in the tag of a snapshot, which may have no comma.
+    pub(crate) fn to_tag(&self) -> String {
+        let line = self.line().map(|(branch, generation)| format!("/{branch:x}.{generation}"));
+        format!("{}{}", self.at.0, String::from_iter(line))
+    }
+
+    pub(crate) fn from_tag(text: &str) -> Option<Self> {
+        let (at, line) = text.split_once('/')?;
+        let mut line = line.split('/').map(|point| {
+            let (branch, generation) = point.split_once('.')?;
+            Some((u64::from_str_radix(branch, 16).ok()?, generation.parse().ok()?))
+        });
+        let (branch, generation) = line.next()??;
+        let at = Timestamp(at.parse().ok()?);
+        Some(Self { branch, generation, at, forks: line.collect::<Option<_>>()? })
+    }
+}
+
+/// What an agent has found on a copy.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FoundStamp {
+    Stamp(DataStamp),
+    /// `is_other_disk`: the directory is not the one that 0.5.0 has recorded, or a disk that the host
+    /// is set up to mount there is missing.
+    Absent {
+        file_system: FileSystemType,
+        is_other_disk: bool,
+    },
+    /// The directory takes no stamp.
+    Unsupported(FileSystemType),
+    /// The disk that the stamp names at this subdirectory is not there.
+    MissingDisk(String),
+}
+
+/// The kernel's number for a type of file system; the default if the agent can't find it out.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FileSystemType(pub u32);
+
+impl FoundStamp {
+    pub fn stamp(&self) -> Option<&DataStamp> {
+        if let Self::Stamp(stamp) = self { Some(stamp) } else { None }
+    }
 }
 
 /// What the state knows of the stamp on a copy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum StampRecord {
-    /// The copy is to get this one, whatever it has.
-    Due(DataStamp),
-    Written(DataStamp),
-    /// The copy lacks writes, so that its jobs wait.
-    Behind {
-        stamp: DataStamp,
-        found: DataStamp,
-    },
+pub struct StampRecord {
+    stamp: DataStamp,
+    phase: StampPhase,
+    /// What the last listing has found, if that lacks writes. The copy's jobs then wait.
+    mismatch: Option<FoundStamp>,
+}
+
+/// Whether the copy has the stamp of its record, or else on what that may be written.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+enum StampPhase {
+    /// On a directory that is not known to be another disk. A stamp that is there is adopted.
+    First,
+    /// The same on any directory, since an operator has accepted it.
+    Agreed,
+    /// Only in place of this stamp, which a move or a restore has left, or an operator has accepted.
+    Replaces(DataStamp),
+    Written,
+    /// Only the type of its file system shows that a share is not mounted.
+    Unsupported(FileSystemType),
+}
+
+impl StampRecord {
+    fn new(stamp: DataStamp, phase: StampPhase) -> Self {
+        Self { stamp, phase, mismatch: None }
+    }
+
+    /// The record of a copy that has had none.
+    pub fn first(branch: u64, now: Timestamp) -> Self {
+        Self::new(DataStamp::begin(None, branch, now), StampPhase::First)
+    }
+
+    /// The record of a copy that has this stamp.
+    pub fn written(stamp: DataStamp) -> Self {
+        Self::new(stamp, StampPhase::Written)
+    }
+
+    /// The record of files that continue `parent`, and on which their agent has `found` a stamp.
+    pub fn branched(
+        parent: Option<&DataStamp>,
+        found: Option<&DataStamp>,
+        branch: u64,
+        now: Timestamp,
+    ) -> Self {
+        let phase = found.cloned().map_or(StampPhase::Agreed, StampPhase::Replaces);
+        Self::new(DataStamp::begin(parent, branch, now), phase)
+    }
+
+    /// The stamp that the copy should have.
+    pub fn stamp(&self) -> &DataStamp {
+        &self.stamp
+    }
+
+    /// The same, once the copy has had it.
+    pub fn written_stamp(&self) -> Option<&DataStamp> {
+        (self.phase == StampPhase::Written).then_some(&self.stamp)
+    }
+
+    /// Whether the copy has had no stamp that the servers know of.
+    pub fn is_first(&self) -> bool {
+        self.phase == StampPhase::First
+    }
+
+    /// Whether the next listing is to write the first stamp of a branch.
+    pub fn is_due(&self) -> bool {
+        !matches!(self.phase, StampPhase::Written | StampPhase::Unsupported(_))
+    }
+
+    /// What the copy has in place of its data.
+    pub fn mismatch(&self) -> Option<&FoundStamp> {
+        self.mismatch.as_ref()
+    }
+
+    /// Whether it differs from another record by rises alone.
+    pub fn continues(&self, other: &Self) -> bool {
+        self.stamp.branch == other.stamp.branch
+            && self.phase == other.phase
+            && self.mismatch == other.mismatch
+    }
+
+    /// The one comparison of a copy with its record, for servers and agents.
+    pub fn compare(&self, found: &FoundStamp) -> StampRelation {
+        use FoundStamp::{Absent, MissingDisk, Stamp, Unsupported};
+        match (&self.phase, found) {
+            (StampPhase::First, Absent { is_other_disk: true, .. } | MissingDisk(_)) => {
+                StampRelation::Absent
+            }
+            (StampPhase::First | StampPhase::Agreed, _) => StampRelation::Same,
+            (StampPhase::Replaces(old), Stamp(stamp)) if self.awaits_write(stamp) => {
+                old.compare(stamp)
+            }
+            (_, Stamp(stamp)) => self.stamp.compare(stamp),
+            (
+                StampPhase::Unsupported(own),
+                Absent { file_system, .. } | Unsupported(file_system),
+            ) if own == file_system || *own == FileSystemType::default() => StampRelation::Same,
+            _ => StampRelation::Absent,
+        }
+    }
+
+    fn awaits_write(&self, found: &DataStamp) -> bool {
+        matches!(self.phase, StampPhase::Replaces(_)) && !self.stamp.compare(found).is_whole()
+    }
+
+    /// Follows what a listing has found.
+    pub fn observe(&mut self, found: &FoundStamp) {
+        self.mismatch = (!self.compare(found).is_whole()).then(|| found.clone());
+        match found {
+            _ if self.mismatch.is_some() => {}
+            FoundStamp::Stamp(stamp) if !self.awaits_write(stamp) => {
+                *self = Self::written(stamp.clone());
+            }
+            FoundStamp::Unsupported(own) => self.phase = StampPhase::Unsupported(*own),
+            _ => {}
+        }
+    }
+
+    /// Follows a listing that has found another volume, which says nothing of this copy.
+    pub fn forget_mismatch(&mut self) {
+        self.mismatch = None;
+    }
+}
+
+/// Whether a copy has all writes that its record knows of. Without a record, it only must not be
+/// another disk.
+pub fn is_whole(record: Option<&StampRecord>, found: &FoundStamp) -> bool {
+    record.unwrap_or(&StampRecord::first(0, Timestamp(0))).compare(found).is_whole()
 }
 
 /// What an agent does with the stamp of a copy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StampAction {
     Read,
-    Write(DataStamp),
-    /// Unless the copy is behind the record.
-    Raise {
-        record: DataStamp,
-        at: Timestamp,
+    /// Unless the copy is behind the record: writes a stamp that is due, or raises it to this time.
+    Follow {
+        record: StampRecord,
+        rise: Option<Timestamp>,
     },
+    /// Tells the files that a move or a restore has just written from those before: gives them this
+    /// stamp, or raises the one that they have by the least step, which makes up for no later write.
+    Renew(DataStamp),
 }
 
 impl StampAction {
-    /// The stamp to write in place of the one that was found.
-    pub fn next(&self, found: Option<&DataStamp>) -> Option<DataStamp> {
-        match self {
-            Self::Read => None,
-            Self::Write(stamp) => Some(stamp.clone()),
-            Self::Raise { record, at } => {
-                Some(found.filter(|found| record.compare(found).is_whole())?.raised(*at))
+    /// The stamp to write in place of what was found.
+    pub fn next(&self, found: &FoundStamp) -> Option<DataStamp> {
+        match (self, found) {
+            (Self::Read, _) | (Self::Renew(_), FoundStamp::MissingDisk(_)) => None,
+            (Self::Renew(_), FoundStamp::Stamp(stamp)) => Some(stamp.raised(stamp.at)),
+            (Self::Renew(first), _) => Some(first.clone()),
+            (Self::Follow { record, .. }, _) if !record.compare(found).is_whole() => None,
+            (Self::Follow { record, rise }, FoundStamp::Stamp(stamp))
+                if !record.awaits_write(stamp) =>
+            {
+                rise.map(|at| stamp.raised(at))
             }
+            (Self::Follow { record, .. }, _) => Some(record.stamp.clone()),
         }
     }
 }
@@ -124,170 +309,18 @@ pub struct StampOrder {
     /// The volume, and the number of its copy.
     pub id: VolumeId,
     pub number: u32,
-    /// The branch of the record.
-    pub branch: u64,
     pub action: StampAction,
-    /// The agent acts only on a directory with this identity and this mark, so that no other disk
-    /// gets the stamp.
+    /// The agent writes only to a volume with this identity, and with this mark of 0.5.0.
     pub identity: VolumeIdentity,
     pub mark: Option<CopyMark>,
 }
 
-/// The stamp that a copy has after an order.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StampReading {
-    /// That of the order.
-    pub branch: u64,
-    pub found: Option<DataStamp>,
-}
-
-impl StampRecord {
-    /// The stamp that the copy should have.
-    pub fn stamp(&self) -> &DataStamp {
-        let (Self::Due(stamp) | Self::Written(stamp) | Self::Behind { stamp, .. }) = self;
-        stamp
-    }
-
-    /// The one with which an agent compares the copy before a start.
-    pub fn expected(&self) -> Option<&DataStamp> {
-        (!matches!(self, Self::Due(_))).then(|| self.stamp())
-    }
-
-    /// The times of the stamp on a copy that is behind, and of its record.
-    pub fn gap(&self) -> Option<(Timestamp, Timestamp)> {
-        match self {
-            Self::Behind { stamp, found } => Some((found.at, stamp.at)),
-            Self::Due(_) | Self::Written(_) => None,
-        }
-    }
-
-    /// What the next listing does. `is_written`: a task may have written since the last rise.
-    pub fn action(&self, is_written: bool, now: Timestamp) -> StampAction {
-        match self {
-            Self::Due(stamp) => StampAction::Write(stamp.clone()),
-            Self::Written(stamp) if is_written => {
-                StampAction::Raise { record: stamp.clone(), at: now }
-            }
-            Self::Written(_) | Self::Behind { .. } => StampAction::Read,
-        }
-    }
-
-    /// The record after a listing has found a stamp.
-    pub fn after(&self, found: &DataStamp) -> Self {
-        let stamp = self.stamp();
-        match self {
-            _ if stamp.compare(found).is_whole() => Self::Written(found.clone()),
-            Self::Due(_) => self.clone(),
-            _ => Self::Behind { stamp: stamp.clone(), found: found.clone() },
-        }
-    }
-
-    /// The record after a consent to the files that are there, or after they were replaced.
-    pub fn restarted(&self, branch: u64, now: Timestamp) -> Self {
-        let parent = match self {
-            Self::Behind { found, .. } => found,
-            Self::Due(stamp) | Self::Written(stamp) => stamp,
-        };
-        Self::Due(DataStamp::begin(Some(parent), branch, now))
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use super::*;
 
-    #[derive(Debug, Clone, Copy)]
-    enum Step {
-        Write,
-        Rise,
-        RiseWithLostReply,
-        /// Exchanges the disk with its only duplicate, as a revert or a clone does.
-        Swap,
-        Duplicate,
-        Consent,
-    }
-
-    #[derive(Debug, Clone)]
-    struct Disk {
-        stamp: DataStamp,
-        writes: BTreeSet<u64>,
-    }
-
-    #[derive(Debug, Clone)]
-    struct Site {
-        record: StampRecord,
-        disk: Disk,
-        duplicate: Disk,
-        /// The writes of the last recorded rise, which only a consent may give up.
-        owed: BTreeSet<u64>,
-        now: u64,
-    }
-
-    impl Site {
-        fn may_start(&self) -> bool {
-            self.record.stamp().compare(&self.disk.stamp).is_whole()
-        }
-
-        fn list(&mut self, is_answered: bool) {
-            let action = self.record.action(true, Timestamp(self.now));
-            let next = action.next(Some(&self.disk.stamp));
-            let has_risen = next.is_some();
-            self.disk.stamp = next.unwrap_or(self.disk.stamp.clone());
-            if is_answered {
-                self.record = self.record.after(&self.disk.stamp);
-                if has_risen {
-                    self.owed = self.disk.writes.clone();
-                }
-            }
-        }
-
-        fn take(&mut self, step: Step) {
-            self.now += 10;
-            match step {
-                Step::Write if self.may_start() => drop(self.disk.writes.insert(self.now)),
-                Step::Write => {}
-                Step::Rise => self.list(true),
-                Step::RiseWithLostReply => self.list(false),
-                Step::Swap => std::mem::swap(&mut self.disk, &mut self.duplicate),
-                Step::Duplicate => self.duplicate = self.disk.clone(),
-                Step::Consent => {
-                    self.record = self.record.restarted(self.now, Timestamp(self.now));
-                    self.list(true);
-                }
-            }
-        }
-
-        /// Returns how many sequences end with a refusal.
-        fn explore(&self, steps: &mut Vec<Step>, left: usize) -> usize {
-            let has_all = self.owed.is_subset(&self.disk.writes);
-            assert!(has_all || !self.may_start(), "a start without writes after {steps:?}");
-            let was_swapped = steps.iter().any(|step| matches!(step, Step::Swap));
-            assert!(was_swapped || self.may_start(), "a needless refusal after {steps:?}");
-            if left == 0 {
-                return usize::from(!self.may_start());
-            }
-            use Step::{Consent, Duplicate, Rise, RiseWithLostReply, Swap, Write};
-            let each = [Write, Rise, RiseWithLostReply, Swap, Duplicate, Consent].map(|step| {
-                let mut next = self.clone();
-                next.take(step);
-                steps.push(step);
-                let refusals = next.explore(steps, left - 1);
-                steps.pop();
-                refusals
-            });
-            each.iter().sum()
-        }
-    }
-
-    #[test]
-    fn no_sequence_of_six_events_starts_on_a_disk_that_lacks_recorded_writes() {
-        let stamp = DataStamp::begin(None, 1, Timestamp(1));
-        let disk = Disk { stamp: stamp.clone(), writes: BTreeSet::new() };
-        let record = StampRecord::Written(stamp);
-        let site = Site { record, duplicate: disk.clone(), disk, owed: BTreeSet::new(), now: 1 };
-        assert!(site.explore(&mut Vec::new(), 6) > 0);
+    fn absent(file_system: u32, is_other_disk: bool) -> FoundStamp {
+        FoundStamp::Absent { file_system: FileSystemType(file_system), is_other_disk }
     }
 
     #[test]
@@ -298,5 +331,23 @@ mod tests {
         assert_eq!(first.compare(&branch), StampRelation::Newer);
         assert_eq!(branch.compare(&first), StampRelation::Older);
         assert_eq!(second.compare(&branch.raised(Timestamp(4))), StampRelation::Forked);
+    }
+
+    #[test]
+    fn only_a_consent_puts_a_first_stamp_on_another_disk() {
+        let next = |record, found| StampAction::Follow { record, rise: None }.next(&found);
+        assert!(next(StampRecord::first(1, Timestamp(1)), absent(1, false)).is_some());
+        assert!(next(StampRecord::first(1, Timestamp(1)), absent(1, true)).is_none());
+        assert!(
+            next(StampRecord::branched(None, None, 1, Timestamp(1)), absent(1, true)).is_some()
+        );
+    }
+
+    #[test]
+    fn a_share_without_stamps_is_missed_when_it_is_not_mounted() {
+        let mut record = StampRecord::first(1, Timestamp(1));
+        record.observe(&FoundStamp::Unsupported(FileSystemType(7)));
+        assert_eq!(record.compare(&absent(7, false)), StampRelation::Same);
+        assert_eq!(record.compare(&absent(8, false)), StampRelation::Absent);
     }
 }

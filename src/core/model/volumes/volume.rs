@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::stamp::DataStamp;
+use super::stamp::StampRecord;
 use crate::jobs::allocation::Allocation;
 use crate::jobs::job::{
     JobKind, JobSpec, MountOptions, TaskRuntime, TaskSpec, VolumeMount, VolumeSource,
@@ -98,8 +98,8 @@ impl VolumeIdentity {
     }
 }
 
-/// A time at which an agent has reported that a copy had new contents. The agent keeps its last
-/// marks, so an older copy of its data directory lacks the newest.
+/// A time at which an agent of 0.5.0 has reported that a copy had new contents. An older copy of its
+/// data directory lacks the newest. Marks count until the copy has a stamp.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyMark {
     /// Nanoseconds since 1970 on the agent's clock.
@@ -137,10 +137,10 @@ pub struct VolumeGrant {
     /// the copy is rolled back, so that a new mark causes no new orders.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mark: Option<CopyMark>,
-    /// The stamp that the copy may not be behind. An assignment has the newest; in the state, it
-    /// only follows a change of the branch or a refusal, so that a rise causes no new orders.
+    /// The record that the copy may not be behind. An assignment has the newest; the one in the state
+    /// does not follow a rise, so that this causes no new orders.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub stamp: Option<Box<DataStamp>>,
+    pub stamp: Option<Box<StampRecord>>,
     /// In an assignment: the number of the copy's last move that the servers know of.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_move: Option<u64>,
@@ -339,12 +339,14 @@ pub fn recover_command(project: &ProjectName) -> String {
 }
 
 /// Why the jobs of a copy wait that has gone back in time. `gap` has the times of its stamp and of
-/// the record; without it, its agent lacks its [`CopyMark`].
+/// the record; without it, its agent lacks its [`CopyMark`]. `saved_at` is the time of a backup that
+/// is newer than its files.
 pub fn rolled_back_text(
     name: &str,
     node: &NodeName,
     project: &ProjectName,
     gap: Option<(Timestamp, Timestamp)>,
+    saved_at: Option<Timestamp>,
 ) -> String {
     let why = match gap {
         Some((found, recorded)) => format!(
@@ -356,6 +358,14 @@ pub fn rolled_back_text(
                  bring back the newer one"
             .to_owned(),
     };
+    if let Some(at) = saved_at {
+        return format!(
+            "volume {name} on {node} {why}, or continue with the backup of {}, which deletes \
+             nothing: {}",
+            at.to_rfc3339(),
+            recover_command(project)
+        );
+    }
     format!(
         "volume {name} on {node} {why}, or continue with the files that are there now, which \
          deletes nothing: orch volume reset {name} --node {node} -p {project}"

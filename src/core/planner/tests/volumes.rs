@@ -6,6 +6,7 @@ mod degraded;
 mod first_copies;
 mod handovers;
 mod history;
+mod homes;
 mod lost_writes;
 mod marks;
 mod moves;
@@ -15,6 +16,7 @@ use std::collections::BTreeMap;
 
 use super::scheduler::explain_replica;
 use super::*;
+use crate::model::volumes::stamp::{FileSystemType, FoundStamp, StampAction, is_whole};
 use crate::model::volumes::volume::{VolumeId, VolumeIdentity};
 use crate::state::mesos::marathon::MarathonChange;
 use crate::state::volumes::{CopyId, FoundVolume, HandoverTarget, VolumeChange, VolumeListing};
@@ -27,7 +29,12 @@ struct Site {
     /// The copies that an unknown move has sent.
     sent: BTreeMap<CopyId, HandoverTarget>,
     made: u32,
+    /// What each directory has. Without it, the agents know no stamps, as those of 0.5.0.
+    stamps: Option<BTreeMap<CopyId, FoundStamp>>,
 }
+
+const NO_STAMP: FoundStamp =
+    FoundStamp::Absent { file_system: FileSystemType(1), is_other_disk: false };
 
 fn data() -> VolumeId {
     VolumeId { name: "data".into(), is_process: false }
@@ -69,7 +76,8 @@ impl Site {
     }
 
     fn on(cluster: Cluster) -> Self {
-        let mut site = Self { cluster, disks: BTreeMap::new(), sent: BTreeMap::new(), made: 0 };
+        let mut site =
+            Self { cluster, disks: BTreeMap::new(), sent: BTreeMap::new(), made: 0, stamps: None };
         ["n0", "n1", "n2"].into_iter().for_each(|node| site.register(node, 1));
         site
     }
@@ -106,10 +114,30 @@ impl Site {
         }
     }
 
+    /// Returns what the directory has afterwards.
+    fn stamp(&mut self, copy: &CopyId, action: &StampAction) -> Option<FoundStamp> {
+        let found = self.stamps.as_mut()?.entry(copy.clone()).or_insert(NO_STAMP);
+        if let Some(next) = action.next(found) {
+            *found = FoundStamp::Stamp(next);
+        }
+        Some(found.clone())
+    }
+
+    fn obey_stamp_orders(&mut self, node: &NodeName) -> BTreeMap<CopyId, FoundStamp> {
+        let orders = self.cluster.state.stamp_orders(node, self.cluster.now);
+        let each = orders.into_iter().filter_map(|order| {
+            let copy = CopyId { node: node.clone(), number: order.number };
+            Some((copy.clone(), self.stamp(&copy, &order.action)?))
+        });
+        each.collect()
+    }
+
     fn list(&mut self, node: &NodeName) {
+        let mut stamps = self.obey_stamp_orders(node);
         let state = &self.cluster.state;
+        let copies = self.disks.keys().filter(|copy| copy.node == *node);
         let volumes =
-            self.disks.keys().filter(|copy| copy.node == *node).map(|copy| self.found(copy));
+            copies.map(|copy| FoundVolume { stamp: stamps.remove(copy), ..self.found(copy) });
         let listing = VolumeListing {
             node: node.clone(),
             agent_id: state.node(node).unwrap().agent_id,
@@ -142,6 +170,14 @@ impl Site {
                 if expected.is_some_and(|expected| {
                     disks.get(&copy).is_none_or(|found| expected.differs_from(found))
                 }) {
+                    return AllocStatus::Pending;
+                }
+                let known = state.volumes().get(&data()).and_then(|it| it.copies.get(&copy));
+                let record = known.and_then(|known| known.stamp_record());
+                let found = self.stamps.as_ref().and_then(|all| all.get(&copy));
+                if alloc.status != AllocStatus::Running
+                    && found.is_some_and(|found| !is_whole(record, found))
+                {
                     return AllocStatus::Pending;
                 }
                 **made += 1;

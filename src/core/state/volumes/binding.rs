@@ -65,6 +65,7 @@ pub enum VolumeWait {
         project: ProjectName,
         node: NodeName,
         gap: Option<(Timestamp, Timestamp)>,
+        saved_at: Option<Timestamp>,
     },
     /// It has several copies, each in words, and none is the job's.
     Choice { volume: String, copies: Vec<String>, more: usize, command: Option<String> },
@@ -106,8 +107,8 @@ impl fmt::Display for VolumeWait {
                 write!(f, "waiting for {node} to list its volumes, since it may have {volume}; ")?;
                 f.write_str(&listing_advice(node, *is_connected))
             }
-            Self::RolledBack { volume, project, node, gap } => {
-                f.write_str(&rolled_back_text(volume, node, project, *gap))
+            Self::RolledBack { volume, project, node, gap, saved_at } => {
+                f.write_str(&rolled_back_text(volume, node, project, *gap, *saved_at))
             }
             Self::Unconfirmed => f.write_str(
                 "its data may be on a node that the cluster has forgotten in its recovery or \
@@ -247,7 +248,12 @@ impl State {
                     let id = task.volume_of(mount, is_isolated.then_some(&spec.project));
                     uses.iter().all(|one| Some(&one.id) != id.as_ref())
                 }
-                _ => task.has_local_data_at(mount),
+                VolumeSource::Path(path) => {
+                    task.has_local_data_at(mount)
+                        && !(task.is_disposable(mount) && self.has(Rule::DataStamps))
+                        && self.job(&spec.id()).is_none_or(|job| !job.shared_paths.contains(path))
+                }
+                VolumeSource::Tmpfs | VolumeSource::Own => false,
             })
         })
     }
@@ -276,6 +282,7 @@ impl State {
     pub fn has_data_on(&self, node: &NodeName) -> bool {
         self.volume_on(node).is_some()
             || self.data_homes_on(node).next().is_some()
+            || self.purged_data_on(node).next().is_some()
             || self.jobs().any(|(_, job)| {
                 job.homes.values().any(|home| home == node) && self.keeps_homes(job.spec())
             })
@@ -543,7 +550,10 @@ impl State {
             volume.copies.iter().filter(|(other, copy)| copy.is_restored && *other != own);
         let copies: Vec<_> = restored.map(|(other, _)| other).chain([own]).collect();
         let chosen = self.chosen(replica.spec, &copies)?;
-        let runs = self.holders(id, own).any(|alloc| alloc.job == *replica.job);
+        // A host that is only cut off runs it too; `volume use` asks whether that is switched off.
+        let runs = self.holders(id, own).any(|alloc| alloc.job == *replica.job)
+            || (self.has(Rule::DataStamps)
+                && self.copy_status(volume, own) == CopyCondition::Unreachable);
         // What a running replica writes would be missing from the restored copy.
         if runs { None } else { Some(chosen) }
     }
@@ -752,10 +762,9 @@ impl State {
             grant.expected = copy.map(|copy| copy.identity.clone());
             let rolled_back = copy.filter(|copy| copy.is_rolled_back());
             grant.mark = rolled_back.and_then(|copy| self.expected_mark(node, copy));
-            let stamp = copy.and_then(VolumeCopy::expected_stamp);
-            let [before, now] = [&grant.stamp, &stamp].map(|one| one.as_ref().map(|it| it.branch));
-            if before != now || rolled_back.is_some() {
-                grant.stamp = stamp;
+            let record = copy.and_then(VolumeCopy::stamp_record);
+            if !record.zip(grant.stamp.as_deref()).is_some_and(|(now, old)| now.continues(old)) {
+                grant.stamp = record.cloned().map(Box::new);
             }
         }
     }

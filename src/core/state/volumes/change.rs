@@ -13,7 +13,7 @@ use super::{CopyChoice, MoveChange, OperationChange};
 use crate::model::backups::CopyBackup;
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::nodes::node::NodeState;
-use crate::model::volumes::stamp::StampReading;
+use crate::model::volumes::stamp::FoundStamp;
 use crate::model::volumes::volume::{VolumeEvent, VolumeId, VolumeIdentity};
 use crate::state::format::Rule;
 use crate::state::machine::cost;
@@ -74,9 +74,9 @@ pub struct FoundVolume {
     pub sent_to: Option<HandoverTarget>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mark: Option<ListedMark>,
-    /// None if the listing had no order for its stamp, or could not carry that out.
+    /// None if the agent has not read it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub stamp: Option<StampReading>,
+    pub stamp: Option<FoundStamp>,
 }
 
 impl From<VolumeChange> for Command {
@@ -344,6 +344,7 @@ impl ApplyContext<'_> {
     }
 
     fn record_listed(&mut self, id: &CopyId, listed: &FoundVolume, agent_id: u64) {
+        let first = self.first_stamp();
         let Some(volume) = self.state.volumes.get_mut(&listed.id) else { return };
         let was_used = volume.is_assigned(id) || volume.origin == RecordOrigin::Upgrade;
         let Some(copy) = volume.copies.get_mut(id) else { return };
@@ -351,7 +352,10 @@ impl ApplyContext<'_> {
         let is_first = copy.identity.0.is_empty();
         copy.twin_removed_at = None;
         copy.record_mark(agent_id, listed);
-        copy.record_stamp(listed);
+        let had_gap = copy.stamp_gap().is_some();
+        let is_unread = copy.stamp.as_ref().is_none_or(|record| record.is_first());
+        copy.record_stamp(listed, first);
+        let has_gone_back = !had_gap && copy.stamp_gap().is_some();
         if copy.is_replaced_by(&listed.identity) {
             copy.status = CopyStatus::Replaced;
         } else if before != CopyStatus::New || was_used {
@@ -370,8 +374,14 @@ impl ApplyContext<'_> {
             }
             _ => {}
         }
+        if has_gone_back {
+            // A reverted host may have started them before it reached a server.
+            self.stop_holders(&listed.id, id);
+        }
         self.recognize_known(id, listed, is_first);
-        self.stamp_unstamped(id, listed);
+        if is_unread {
+            self.withhold_ancestors(id, listed);
+        }
     }
 
     fn record_absent(&mut self, id: &VolumeId, copy: &CopyId, since: u64) {
@@ -419,13 +429,16 @@ impl ApplyContext<'_> {
         let origin = self.origin_now(from.map_or(CopyOriginKind::File, |from| {
             CopyOriginKind::Backup { backup: from.backup.clone(), saved_at: from.at }
         }));
+        let has_stamps = self.state.has(Rule::DataStamps);
         let volume = self.state.volumes.record(id, &restored.project, RecordOrigin::Placement);
         volume.end_upgrade();
         let is_spare = !lost.contains(&copy) && !volume.is_assigned(&copy);
         let saved = volume
             .copies
             .iter()
-            .find(|(_, one)| from.is_some_and(|from| one.series() == Some(&from.series)));
+            .filter(|(_, one)| from.is_some_and(|from| one.series() == Some(&from.series)));
+        // A copy that has returned shares its series until the next backup.
+        let saved = saved.min_by_key(|(id, _)| has_stamps && !volume.is_assigned(id));
         let saved = saved.map(|(id, _)| id.clone());
         let rank = |one: &CopyId| {
             (Some(one) != saved.as_ref(), !volume.is_assigned(one), one.number != copy.number)
@@ -449,7 +462,7 @@ impl ApplyContext<'_> {
         known.backup = if continues { from.cloned().map(Into::into) } else { None };
         known.is_disposable = false;
         self.record_consent(id, &copy);
-        self.begin_branch(id, &copy);
+        self.begin_branch(id, &copy, None, restored.stamp.as_ref().and_then(FoundStamp::stamp));
         self.emit_volume(id, &copy, VolumeEvent::Restored);
         if let Some(replaced) = replaced {
             self.replace_copy(id, &replaced, &copy);
@@ -462,12 +475,10 @@ impl ApplyContext<'_> {
         if let Some(known) = self.state.volumes.copy_mut(id, copy)
             && has_node
             && known.status == CopyStatus::Replaced
-            && known.is_rolled_back()
+            && (known.is_rolled_back() || known.stamp_mismatch().is_some())
         {
-            // It is the same copy, so it keeps its identity, its history and its backups.
-            known.mark = None;
-            known.status = CopyStatus::Present;
-            self.begin_branch(id, copy);
+            // It is the same volume, so it keeps its identity and its history.
+            self.accept_files(id, copy);
             self.emit_volume(id, copy, VolumeEvent::Reset);
             self.renew_volume_grants(&copy.node);
             return;
@@ -478,6 +489,7 @@ impl ApplyContext<'_> {
             Some(known) if has_node && known.status == CopyStatus::Replaced => {
                 *known =
                     VolumeCopy { status: CopyStatus::Present, origin, ..VolumeCopy::default() };
+                self.begin_branch(id, copy, None, None);
                 self.emit_volume(id, copy, VolumeEvent::Reset);
                 self.renew_volume_grants(&copy.node);
             }

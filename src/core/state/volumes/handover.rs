@@ -1,7 +1,8 @@
 //! Copies that were sent to another node by a move whose outcome the state lacks, as after a
 //! recovery, the restore of another cluster's snapshot, or a revert of the servers' disks.
 //!
-//! The sender's agent reports the move. Its copy may be outdated, so only an operator can choose it.
+//! The sender's agent reports the move, and the stamp of the new copy shows it. The sender's copy may
+//! be outdated, so only an operator can choose it.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,6 +12,7 @@ use super::table::{CopyId, Volume, VolumeCopy};
 use crate::model::jobs::job::JobSpec;
 use crate::model::name::NodeName;
 use crate::model::nodes::node::{Node, NodeState};
+use crate::model::volumes::stamp::FoundStamp;
 use crate::model::volumes::volume::{VolumeId, VolumeIdentity};
 use crate::state::machine::cost;
 use crate::state::{ApplyContext, State};
@@ -167,8 +169,32 @@ impl ApplyContext<'_> {
     /// Records the move that a listing reports. A listing without one settles nothing, since the
     /// agent may have lost its data directory.
     pub(super) fn record_handover(&mut self, id: &CopyId, listed: &FoundVolume) {
-        let Some(target) = &listed.sent_to else { return };
+        if let Some(target) = &listed.sent_to {
+            self.record_sent(&listed.id, id, target);
+        }
+    }
+
+    /// Follows the first reading of a copy. If it continues the data of one that replicas have, the
+    /// servers have forgotten the move or the restore that made it.
+    pub(super) fn withhold_ancestors(&mut self, id: &CopyId, listed: &FoundVolume) {
+        let Some(found) = listed.stamp.as_ref().and_then(FoundStamp::stamp) else { return };
         let Some(volume) = self.state.volumes.get(&listed.id) else { return };
+        let ancestors = volume.kept_copies().filter(|(other, known)| {
+            volume.is_assigned(other)
+                && !volume.is_assigned(id)
+                && !known.may_be_outdated()
+                && known.recorded_stamp().is_some_and(|own| found.has_branched_off(own))
+        });
+        let identity = listed.identity.clone();
+        let target = HandoverTarget { node: id.node.clone(), identity, later_move: None };
+        for ancestor in Vec::from_iter(ancestors.map(|(other, _)| other.clone())) {
+            self.record_sent(&listed.id, &ancestor, &target);
+            self.stop_holders(&listed.id, &ancestor);
+        }
+    }
+
+    fn record_sent(&mut self, named: &VolumeId, id: &CopyId, target: &HandoverTarget) {
+        let Some(volume) = self.state.volumes.get(named) else { return };
         let Some(copy) = volume.copies.get(id) else { return };
         let later_move = target.later_move;
         let target = &HandoverTarget { later_move: None, ..target.clone() };
@@ -180,7 +206,7 @@ impl ApplyContext<'_> {
         let mut jobs = volume.users.keys().filter_map(|job| self.state.job(job));
         let is_pinned = jobs.any(|job| self.state.pins_by_name(job.spec(), &id.node, &target.node));
         let status = if is_pinned { HandoverStatus::Pinned } else { HandoverStatus::Open };
-        if let Some(copy) = self.state.volumes.copy_mut(&listed.id, id) {
+        if let Some(copy) = self.state.volumes.copy_mut(named, id) {
             if !is_known {
                 copy.handover = Some(CopyHandover { target: target.clone(), status });
             }
@@ -188,7 +214,7 @@ impl ApplyContext<'_> {
         }
         if later_move.is_some() {
             // Their agent has refused to start them. Their replacements wait for a choice.
-            self.stop_holders(&listed.id, id);
+            self.stop_holders(named, id);
         }
     }
 }

@@ -12,12 +12,13 @@ use super::table::{
     CopyId, CopyStatus, RecordOrigin, Volume, VolumeCopy, VolumeTable, VolumeWrite,
 };
 use crate::limits::{FORMER_COPIES_KEPT, FORMER_VOLUMES_KEPT};
-use crate::model::backups::BackupId;
+use crate::model::backups::{BackupId, CopyBackup};
 use crate::model::name::{NodeName, ProjectName};
 use crate::model::nodes::node::NodeState;
 use crate::model::time::Timestamp;
 use crate::model::values::resources::ByteSize;
 use crate::model::volumes::moves::{InactiveStatus, VolumeMove};
+use crate::model::volumes::stamp::StampRecord;
 use crate::model::volumes::volume::{VolumeGrant, VolumeId, VolumeIdentity};
 use crate::state::ApplyContext;
 use crate::state::format::Rule;
@@ -65,6 +66,11 @@ pub struct FormerCopy {
     pub ended_at: Timestamp,
     /// Its node was not ready then, and has not listed its volumes since.
     pub(super) is_unlisted: bool,
+    /// What leads to its snapshots if it returns.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) backup: Option<Arc<CopyBackup>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) stamp: Option<Box<StampRecord>>,
 }
 
 /// Why a copy is a former one.
@@ -121,6 +127,8 @@ impl FormerCopy {
             end,
             ended_at,
             is_unlisted: false,
+            backup: None,
+            stamp: None,
         }
     }
 
@@ -287,7 +295,13 @@ impl ApplyContext<'_> {
         }
         let is_unlisted =
             self.state.node(&copy.node).is_none_or(|node| node.state != NodeState::Ready);
-        let former = FormerCopy { is_unlisted, ..FormerCopy::new(copy, known, end, self.stamp.at) };
+        let mut former =
+            FormerCopy { is_unlisted, ..FormerCopy::new(copy, known, end, self.stamp.at) };
+        // Only the stamp of its files tells its snapshots from those of its replacement.
+        if known.stamp.is_some() && known.stamp_gap().is_none() {
+            former.backup.clone_from(&known.backup);
+            former.stamp.clone_from(&known.stamp);
+        }
         self.put_former(id, former);
     }
 

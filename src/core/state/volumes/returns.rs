@@ -258,6 +258,8 @@ impl ApplyContext<'_> {
             }
             CopyEnd::Unreachable | CopyEnd::Replaced { .. } | CopyEnd::Reset | CopyEnd::Removed => {
                 copy.last_write = former.last_write;
+                copy.backup = former.backup;
+                copy.stamp = former.stamp;
                 self.mark_returned(&listed.id, id);
             }
         }

@@ -13,11 +13,11 @@ use super::renames::MountPurpose;
 use super::stamps::marks::ReportedMark;
 use crate::machine::table::CounterJump;
 use crate::machine::time::{change_each, shift_all};
-use crate::model::backups::CopyBackup;
+use crate::model::backups::{BackupItem, CopyBackup, SnapshotPlace};
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::time::{TimeShift, Timestamp};
 use crate::model::volumes::moves::{InactiveCopy, InactiveStatus, VolumeMove};
-use crate::model::volumes::stamp::StampRecord;
+use crate::model::volumes::stamp::{DataStamp, StampRecord};
 use crate::model::volumes::volume::{VolumeId, VolumeIdentity};
 use crate::state::State;
 use crate::state::machine::table::Table;
@@ -197,11 +197,32 @@ impl VolumeCopy {
         saved.or(self.own_series.as_deref()).or(self.identity.id())
     }
 
-    /// Whether a snapshot of this time has writes that the copy's restore has undone.
-    pub fn has_undone(&self, saved_at: Timestamp) -> bool {
+    /// The stamp that it should have, and that its snapshots get.
+    pub fn recorded_stamp(&self) -> Option<&DataStamp> {
+        self.stamp.as_deref().map(StampRecord::stamp)
+    }
+
+    /// Where a snapshot of its series is in its history.
+    pub fn place_of(&self, saved_at: Timestamp, item: &BackupItem) -> SnapshotPlace {
+        if let Some((record, saved)) = self.recorded_stamp().zip(item.stamp.as_deref())
+            && record.has_parted_from(saved)
+        {
+            return if record.at < saved.at { SnapshotPlace::Ahead } else { SnapshotPlace::Undone };
+        }
+        // Only times tell apart the snapshots without a stamp, and those between two rises.
         let restored = self.backup.as_deref().filter(|last| last.is_restored);
-        let times = restored.zip(self.origin.as_ref());
-        times.is_some_and(|(source, origin)| source.at < saved_at && saved_at < origin.at)
+        match restored.zip(self.origin.as_ref()) {
+            Some((source, origin)) if source.at < saved_at && saved_at < origin.at => {
+                SnapshotPlace::Undone
+            }
+            _ => SnapshotPlace::OnLine,
+        }
+    }
+
+    /// The time of its last snapshot, if it is behind its record and older than that.
+    pub fn newer_backup(&self) -> Option<Timestamp> {
+        let (found, _) = self.stamp_gap()?;
+        self.backup.as_ref().map(|last| last.at).filter(|at| found < *at)
     }
 
     /// Whether its node has reported that it is gone.
@@ -213,7 +234,8 @@ impl VolumeCopy {
     pub fn is_replaced_by(&self, found: &VolumeIdentity) -> bool {
         let is_checked = self.status != CopyStatus::New && !self.is_disposable;
         // If one that went had no identity, nothing shows that it is back.
-        (is_checked && (self.identity.differs_from(found) || self.is_rolled_back()))
+        let lacks_writes = self.is_rolled_back() || self.stamp_mismatch().is_some();
+        (is_checked && (self.identity.differs_from(found) || lacks_writes))
             || (self.is_gone() && self.identity.0.is_empty())
     }
 }

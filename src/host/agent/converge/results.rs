@@ -6,7 +6,7 @@ use super::machine::AllocReconciler;
 use super::task::{ObservedState, Op, Task};
 use crate::agent::tasks::launch_spec::TaskKey;
 use crate::agent::tasks::runtime::{RuntimeError, TaskCondition, TaskExit};
-use crate::agent::volumes::check::has_unread_mounts;
+use crate::agent::volumes::check::has_unread_stamp;
 use crate::model::jobs::allocation::{Health, ReportKind, TaskPhase};
 use crate::model::jobs::incident::ExitRecord;
 use crate::model::jobs::job::{JobKind, RestartPolicy};
@@ -18,8 +18,8 @@ const RESTARTS_COUNTED_MAX: usize = 1000;
 
 /// Delay before the volumes of a task that waits for one are checked again.
 const VOLUME_RETRY_DELAY: Millis = Millis::from_secs(2);
-/// The delay if its mounts can't be read: each attempt gets the task's image and secrets, and runs
-/// containers.
+/// The delay if its stamp can't be read: each attempt gets the task's image and secrets, and runs
+/// a container.
 const PROBE_RETRY_DELAY: Millis = Millis::from_secs(10);
 
 impl AllocReconciler {
@@ -192,7 +192,7 @@ impl AllocReconciler {
             }
             Err(RuntimeError::VolumeNotReady(kind, text)) => {
                 let delay =
-                    if has_unread_mounts(&text) { PROBE_RETRY_DELAY } else { VOLUME_RETRY_DELAY };
+                    if has_unread_stamp(&text) { PROBE_RETRY_DELAY } else { VOLUME_RETRY_DELAY };
                 self.update_task(key, |task, _| {
                     task.state.phase = TaskPhase::Waiting;
                     task.state.set_error(kind, text);

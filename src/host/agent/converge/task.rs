@@ -273,10 +273,6 @@ impl Task {
         Some(&self.state.image.as_ref()?.config.volumes)
     }
 
-    pub(crate) fn warning(&self) -> &str {
-        &self.warning
-    }
-
     /// Whether it is known to run.
     pub(crate) fn running(&self) -> bool {
         self.seen == ObservedState::Running

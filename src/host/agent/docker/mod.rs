@@ -21,6 +21,8 @@ mod podman;
 mod records;
 mod reuse;
 mod volumes;
+
+pub use self::volumes::helper as volume_helper;
 mod warm;
 
 pub(super) use connection::{DockerSettings, EngineFacts};

@@ -11,26 +11,17 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::EventLoop;
 use super::data_watch::DataWatch;
-use super::mount_watch::MountWatch;
 use super::questions::QuestionRelay;
 use super::refresh::FileRefresh;
 use super::runs::StepWatchdog;
 use super::secrets::SecretRenewal;
-use super::volume_checks::VolumeRecheck;
 use crate::agent::converge::Alloc;
 use crate::agent::tasks::launch_spec::TaskKey;
 use crate::agent::tasks::runtime::Runtime;
 use crate::model::jobs::job::TaskSpec;
 
-const HOOKS: &[&dyn TaskHook] = &[
-    &StepWatchdog,
-    &QuestionRelay,
-    &SecretRenewal,
-    &FileRefresh,
-    &MountWatch,
-    &VolumeRecheck,
-    &DataWatch,
-];
+const HOOKS: &[&dyn TaskHook] =
+    &[&StepWatchdog, &QuestionRelay, &SecretRenewal, &FileRefresh, &DataWatch];
 
 pub(super) trait TaskHook: Sync {
     /// Unique among the hooks.

@@ -85,10 +85,6 @@ impl EventLoop {
                 if is_engine && self.spec.borrow().runtimes.contains(runtime) {
                     self.engine_down_since.get_or_insert_with(Instant::now);
                 }
-                if is_engine {
-                    // A check may have failed with the engine.
-                    self.volumes_checked.clear();
-                }
                 let message = error.to_string();
                 self.reconcile(converge::Event::Down { runtime, message }).await;
             }

@@ -12,8 +12,8 @@ use crate::model::images::image::{Image, ImageChoice, ImageRef};
 use crate::model::jobs::job::PullPolicy;
 use crate::tasks::launch_spec::LaunchSpec;
 use crate::tasks::runtime::{Runtime, RuntimeError};
-use crate::volumes::check::{self, DirectoryRecords};
 use crate::volumes::handovers::HandoverStore;
+use crate::volumes::{check, stamps};
 
 /// One start of a task.
 pub(crate) struct TaskStart {
@@ -26,7 +26,6 @@ pub(crate) struct TaskStart {
     pub(crate) fetched: bool,
     pub(crate) blobs: BlobClient,
     pub(crate) handovers: HandoverStore,
-    pub(crate) directories: DirectoryRecords,
 }
 
 impl TaskStart {
@@ -82,33 +81,26 @@ impl TaskStart {
             () = self.cancel.cancelled() => return Err(RuntimeError::Cancelled),
         };
         // A pull, and the waits above, can take minutes since the first check.
-        check::check(&*self.runtime, &self.order, reuse).await?;
+        check::check(&*self.runtime, &self.order).await?;
         self.handovers.check_known(&self.order).await?;
         let spec = &self.order.spec;
-        let named =
-            Vec::from_iter(spec.volumes.iter().filter_map(|mount| spec.volume_of(mount, None)));
-        // A listing could otherwise take the task's new mount for a disk that has returned.
-        for volume in named.iter().filter(|volume| volume.is_process) {
-            self.directories.accept_task_mounts(volume).await;
-        }
         let mut started = self.runtime.start(&self.order, reuse).await;
         let program = spec.entrypoint.iter().flatten().chain(&spec.command).next();
         if let (Err(RuntimeError::Failed(why)), Some(program)) = (&mut started, program) {
             *why = without_arguments(why, program);
         }
         drop(permit);
-        if let Ok(handle) = &started {
-            let unchecked =
-                check::record_start(&*self.runtime, &self.order, handle, &self.directories).await;
-            let warnings =
-                self.runtime.take_start_warning(&self.order).into_iter().chain(unchecked);
-            let text = Vec::from_iter(warnings).join("; ");
-            if !text.is_empty() {
+        if started.is_ok() {
+            if let Some(text) = self.runtime.take_start_warning(&self.order) {
                 let warning = converge::Event::Warning { key: self.order.key.clone(), text };
                 let _ = self.events.send(Event::Reconcile(warning)).await;
             }
-            for volume in &named {
-                self.handovers.remove(volume).await;
+            for mount in &spec.volumes {
+                let Some(volume) = spec.volume_of(mount, None) else { continue };
+                if !mount.read_only {
+                    stamps::record_start(&volume);
+                }
+                self.handovers.remove(&volume).await;
             }
         }
         started

@@ -18,7 +18,6 @@ use crate::agent::sandbox::FetchContext;
 use crate::agent::tasks::launch_spec::{LaunchSpec, TaskKey};
 use crate::agent::tasks::runtime::RuntimeError;
 use crate::agent::volumes::check;
-use crate::agent::volumes::check::DirectoryRecords;
 use crate::agent::volumes::handovers::HandoverStore;
 use crate::agent::volumes::writer_probe::check_foreign_writers;
 use crate::model::images::image::{ImageLookup, ImageQuery};
@@ -58,7 +57,6 @@ impl EventLoop {
         }
         let call = CancellationToken::new();
         self.start_cancels.insert(key.clone(), call.clone());
-        self.volumes_checked.insert(key.clone());
         let step = self.step(&key);
         let runtime = order
             .as_ref()
@@ -83,7 +81,6 @@ impl EventLoop {
         let job = assignment.spec.clone();
         let blobs = self.blobs.clone();
         let handovers = HandoverStore::new(&self.config.data_dir, self.offload);
-        let directories = DirectoryRecords::new(&self.config.data_dir, self.offload);
         self.spawn(async move {
             let began = Instant::now();
             let checked = match (&order, &runtime) {
@@ -156,7 +153,6 @@ impl EventLoop {
                         fetched,
                         blobs,
                         handovers,
-                        directories,
                     };
                     start.run(reuse.as_deref()).await
                 }

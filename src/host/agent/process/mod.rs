@@ -20,7 +20,6 @@ mod inherited;
 mod init;
 mod launcher;
 pub(super) mod log;
-mod mounts;
 mod pause;
 mod pid;
 mod runtime;

@@ -582,7 +582,7 @@ impl Runtime for ProcessRuntime {
         name: &'a str,
         sizes: bool,
     ) -> RuntimeFuture<'a, Vec<EngineVolume>> {
-        async move { self.volumes.list(&self.dir, name, sizes).await.map_err(failed) }.boxed()
+        async move { self.volumes.list(name, sizes).await.map_err(failed) }.boxed()
     }
 
     fn start<'a>(&'a self, order: &'a LaunchSpec, _: Option<&'a str>) -> RuntimeFuture<'a, String> {

@@ -8,19 +8,22 @@ use std::path::{Path, PathBuf};
 use parking_lot::Mutex;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
-use super::mounts::owner_of;
 use crate::agent::host::directories::create_dir;
 use crate::agent::tasks::launch_spec::TaskOwner;
 use crate::agent::tasks::runtime::RuntimeFuture;
-use crate::agent::volumes::check::{DirectoryRecords, MountEntry, directory_key};
+use crate::agent::volumes::check::{DirectoryRecords, directory_key};
 use crate::agent::volumes::staging;
-use crate::agent::volumes::store::{VolumeDirectory, VolumeStore, blocking, check_removable};
+use crate::agent::volumes::stamps::StampRequest;
+use crate::agent::volumes::store::{
+    VolumeDirectory, VolumeStore, blocking, check_removable, stamp_directory,
+};
 use crate::archive::volume_directory;
 use crate::env::Offload;
 use crate::env::disk::{replace, sync_directory};
 use crate::host::directories::{remove_tree, size_of};
 use crate::model::name::ProjectName;
 use crate::model::values::validate::is_volume_name;
+use crate::model::volumes::stamp::FoundStamp;
 use crate::model::volumes::volume::VolumeIdentity;
 use crate::rpc::v1::{EngineVolume, TransferRequest};
 
@@ -33,6 +36,10 @@ pub(crate) struct ProcessVolumes(PathBuf);
 impl ProcessVolumes {
     pub(crate) fn new(data_dir: &Path) -> Self {
         Self(data_dir.join("volumes"))
+    }
+
+    fn data_dir(&self) -> &Path {
+        self.0.parent().unwrap_or(&self.0)
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
@@ -113,23 +120,14 @@ impl ProcessVolumes {
         Ok(())
     }
 
-    /// The volume with this name; all if it is empty. `tasks` has the directories of the tasks.
-    pub(super) async fn list(
-        &self,
-        tasks: &Path,
-        name: &str,
-        sizes: bool,
-    ) -> io::Result<Vec<EngineVolume>> {
+    /// The volume with this name; all if it is empty.
+    pub(super) async fn list(&self, name: &str, sizes: bool) -> io::Result<Vec<EngineVolume>> {
         let volumes = self.clone();
         let name = name.to_owned();
         let mut listed = tokio::task::spawn_blocking(move || volumes.read(&name, sizes)).await??;
-        let records = DirectoryRecords::new(self.0.parent().unwrap_or(&self.0), Offload::Threads);
+        let records = DirectoryRecords::new(self.data_dir(), Offload::Threads);
         for volume in &mut listed {
-            let directory = self.path(&volume.name);
-            let tasks = tasks.to_owned();
-            let path = directory.clone();
-            let owner = move |mount: &MountEntry| owner_of(mount, &tasks, &path);
-            records.identify(volume, directory, true, owner).await?;
+            records.identify(volume).await?;
         }
         Ok(listed)
     }
@@ -245,6 +243,11 @@ impl VolumeStore for ProcessVolumes {
             this.write_identities(&name, &format!("{} {id} {project}\n", directory_key(&new)?))?;
             fs::rename(new, this.path(&name))
         }))
+    }
+
+    fn stamp(&self, request: StampRequest) -> RuntimeFuture<'_, Option<FoundStamp>> {
+        let directory = self.path(&request.copy.name);
+        Box::pin(stamp_directory(request, directory, self.data_dir()))
     }
 
     fn accept_directory<'a>(&'a self, name: &'a str, new: PathBuf) -> RuntimeFuture<'a, ()> {

@@ -87,13 +87,13 @@ fn find_foreign(
     Ok(None)
 }
 
-pub(super) fn all_processes() -> io::Result<Vec<i32>> {
+fn all_processes() -> io::Result<Vec<i32>> {
     let entries = fs::read_dir("/proc")?.flatten();
     Ok(entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect())
 }
 
 /// The directory of a process's task, if the process is a shim.
-pub(super) fn task_dir_of(process: i32) -> Option<TaskDir> {
+fn task_dir_of(process: i32) -> Option<TaskDir> {
     let command = fs::read(format!("/proc/{process}/cmdline")).ok()?;
     let mut words = command.split(|byte| *byte == 0).skip(1);
     if words.next()? != SHIM_COMMAND.as_bytes() {
@@ -102,7 +102,7 @@ pub(super) fn task_dir_of(process: i32) -> Option<TaskDir> {
     Some(TaskDir(OsStr::from_bytes(words.next()?).into()))
 }
 
-pub(super) fn by_parent(processes: &[i32]) -> BTreeMap<i32, Vec<i32>> {
+fn by_parent(processes: &[i32]) -> BTreeMap<i32, Vec<i32>> {
     let mut children: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
     for stat in processes.iter().filter_map(|process| pid::stat(*process)) {
         children.entry(stat.ppid).or_default().push(stat.pid);
@@ -111,7 +111,7 @@ pub(super) fn by_parent(processes: &[i32]) -> BTreeMap<i32, Vec<i32>> {
 }
 
 /// The processes below a shim, its oldest child first.
-pub(super) fn descendants(shim: i32, children: &BTreeMap<i32, Vec<i32>>) -> Vec<i32> {
+fn descendants(shim: i32, children: &BTreeMap<i32, Vec<i32>>) -> Vec<i32> {
     let mut found = children.get(&shim).cloned().unwrap_or_default();
     let mut next = 0;
     while let Some(parent) = found.get(next).copied() {
@@ -131,7 +131,7 @@ fn has_open_file(process: i32, volume: &Path) -> bool {
 }
 
 /// Whether a task has the volume, even if it has none of its files open now.
-pub(super) fn has_link(sandbox: &Path, volume: &Path) -> bool {
+fn has_link(sandbox: &Path, volume: &Path) -> bool {
     let mut pending = VecDeque::from([sandbox.to_owned()]);
     let mut left = SANDBOX_ENTRIES_MAX;
     while let Some(dir) = pending.pop_front() {

@@ -17,37 +17,16 @@ use crate::docker::VolumeOperation;
 use crate::event::Event;
 use crate::limits::{VOLUME_RESTORE_FREE_BYTES, VOLUME_STALL_MS};
 use crate::model::values::validate::is_volume_name;
-use crate::model::volumes::stamp::StampOrder;
-use crate::model::volumes::volume::{VolumeId, VolumeIdentity};
+use crate::model::volumes::volume::VolumeId;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::{EngineVolumes, Opened, SessionFrame, VolumeAction, VolumeRequest};
-use crate::rpc::{pack, unpack};
 use crate::sessions::engine_access::{EngineAccess, VolumeAccess};
 use crate::sessions::permit::ContainerPermit;
 use crate::sessions::session::{AgentSession, SessionFailure, disconnected};
-use crate::tasks::runtime::Runtime;
-use crate::volumes::check::{DirectoryRecords, probe_volume};
+use crate::volumes::check::DirectoryRecords;
 use crate::volumes::handovers::HandoverStore;
 use crate::volumes::stamps;
 use crate::volumes::store::NoCopy;
-
-/// How long the listing of one volume waits for its probe.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Probes a volume of the engine in the background. The result is whether that has worked.
-fn spawn_probe(access: &VolumeAccess, name: String) -> tokio::task::JoinHandle<bool> {
-    let runtime = access.runtimes.get("docker").cloned();
-    let owner = access.owner.clone();
-    tokio::spawn(async move {
-        if let Some(runtime) = runtime
-            && let Err(error) = probe_volume(&*runtime, &owner, &name, None).await
-        {
-            tracing::warn!(volume = name, %error, "can't check the contents of a volume");
-            return false;
-        }
-        true
-    })
-}
 
 fn unknown_operation() -> SessionFailure {
     SessionFailure::refused("unknown volume operation".to_owned())
@@ -129,7 +108,7 @@ impl AgentSession {
                 self.change_volume(action, volume, work).await
             }
             VolumeAction::Save => tokio::select! {
-                saved = self.save(operation, live, short_pause, unchecked_identity) => saved,
+                saved = self.save(operation, live, short_pause, unchecked_identity.is_some()) => saved,
                 _ = incoming.message() => Err(disconnected()),
             },
             VolumeAction::Restore => self.restore(operation, &config.data_dir, incoming).await,
@@ -154,21 +133,6 @@ impl AgentSession {
         Ok(DirectoryRecords::new(&self.volume_access().await?.data_dir, self.offload))
     }
 
-    /// Lets a move overwrite or remove an outdated copy whose disk is no longer mounted.
-    pub(super) async fn accept_emptied(
-        &self,
-        runtime: &dyn Runtime,
-        volume: &VolumeId,
-        identity: &str,
-    ) -> Result<(), SessionFailure> {
-        let access = self.volume_access().await?;
-        let found = runtime.volumes(&access.owner, &volume.name, false).await?.pop();
-        if found.is_some_and(|found| found.emptied_from == identity) {
-            DirectoryRecords::new(&access.data_dir, self.offload).give_up_missing(volume).await;
-        }
-        Ok(())
-    }
-
     /// Fails unless the list is complete.
     async fn list_volumes(&self, request: &VolumeRequest) -> Result<(), SessionFailure> {
         let access = self.volume_access().await?;
@@ -184,50 +148,16 @@ impl AgentSession {
         {
             drop(store.lock_volume(&request.name).await);
         }
-        // A save must not take an emptied volume for the data.
-        let mut is_unchecked = false;
-        if !request.process && !request.name.is_empty() {
-            let probe = spawn_probe(&access, request.name.clone());
-            is_unchecked =
-                !matches!(tokio::time::timeout(PROBE_TIMEOUT, probe).await, Ok(Ok(true)));
-        }
         let mut volumes = Vec::new();
         for (_, runtime) in
             access.runtimes.iter().filter(|(name, _)| !request.process || **name == "process")
         {
-            volumes.extend(runtime.volumes(&access.owner, &request.name, request.sizes).await?);
-        }
-        for volume in volumes.iter_mut().filter(|volume| volume.process) {
-            volume.mounted = access.processes.iter().any(|(_, name)| *name == volume.name);
-        }
-        let records = DirectoryRecords::new(&access.data_dir, self.offload);
-        for volume in &mut volumes {
-            volume.unchecked |= is_unchecked && !volume.process;
-            let is_changed = request.changed.contains(&volume.name);
-            if request.mark || is_changed {
-                let marked = records.mark(volume, is_changed).await;
-                marked.map_err(|error| SessionFailure::failed(error.to_string()))?;
+            let mut own = runtime.volumes(&access.owner, &request.name, request.sizes).await?;
+            for volume in own.iter_mut().filter(|volume| volume.process) {
+                volume.mounted = access.processes.iter().any(|(_, name)| *name == volume.name);
             }
-            // The next listing shows whether its disk has returned.
-            if request.name.is_empty() && !volume.process && !volume.emptied_from.is_empty() {
-                spawn_probe(&access, volume.name.clone());
-            }
-            // A volume without an identity was not scanned.
-            if !volume.identity.is_empty() {
-                let id = VolumeId { name: volume.name.clone(), is_process: volume.process };
-                records.set_in_use(&id, volume.mounted).await;
-            }
-        }
-        for order in request.stamp_orders.iter().filter_map(|one| unpack::<StampOrder>(one).ok()) {
-            let named = order.id.copy(order.number);
-            let runtime = access.runtimes.get(if named.is_process { "process" } else { "docker" });
-            let mut all = volumes.iter_mut();
-            let listed = all.find(|one| one.name == named.name && one.process == named.is_process);
-            if let Some((runtime, listed)) = runtime.zip(listed)
-                && let Some(reading) = stamps::follow(&**runtime, listed, order).await
-            {
-                listed.stamp = pack(&reading).unwrap_or_default().into();
-            }
+            stamps::add_to(&**runtime, &mut own, request).await;
+            volumes.extend(own);
         }
         let handovers = HandoverStore::new(&access.data_dir, self.offload);
         handovers.add_to(&mut volumes).await.map_err(|error| {
@@ -253,14 +183,10 @@ impl AgentSession {
         operation: VolumeOperation,
         live: bool,
         short_pause: bool,
-        unchecked_identity: Option<String>,
+        is_unchecked: bool,
     ) -> Result<(), SessionFailure> {
         let permit = ContainerPermit::acquire(&operation.project)?;
         operation.check_engine().await?;
-        let is_unchecked = match unchecked_identity {
-            Some(identity) => operation.check_disks(&VolumeIdentity(identity)).await?,
-            None => false,
-        };
         if is_unchecked {
             let warning = "can't check that its disks are mounted, so its files may be outdated";
             self.send(Frame::Stderr(warning.into())).await?;

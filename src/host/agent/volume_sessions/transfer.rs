@@ -13,10 +13,13 @@ use tonic::Streaming;
 use crate::model::values::validate::is_volume_name;
 use crate::model::volumes::volume::{VolumeId, VolumeIdentity};
 use crate::rpc::v1::session_frame::Frame;
-use crate::rpc::v1::{PassStatus, SessionFrame, StagedCopy, TransferAction, TransferRequest};
+use crate::rpc::v1::{
+    EngineVolume, PassStatus, SessionFrame, StagedCopy, TransferAction, TransferRequest,
+};
 use crate::sessions::session::{AgentSession, SessionFailure, disconnected};
 use crate::tasks::runtime::Runtime;
 use crate::volumes::handovers::HandoverStore;
+use crate::volumes::stamps;
 use crate::volumes::store::{VolumeLock, VolumePass, VolumeStore};
 
 const STATUS_INTERVAL: Duration = Duration::from_secs(1);
@@ -37,6 +40,8 @@ struct VolumeTransfer<'t> {
 enum VolumePresence {
     Absent,
     Other,
+    /// A sender's copy is behind its record.
+    Behind,
     Mounted,
     Unused,
 }
@@ -72,12 +77,6 @@ impl AgentSession {
             request,
             compared: Arc::default(),
         };
-        if matches!(
-            action,
-            TransferAction::Discard | TransferAction::Receive | TransferAction::Stage
-        ) {
-            self.accept_emptied(&*runtime, &transfer.volume(), &request.identity).await?;
-        }
         match (action, request.staged) {
             (TransferAction::Inspect, None) => transfer.with_status(transfer.inspect()).await,
             (TransferAction::Discard, None) => transfer.with_status(transfer.discard()).await,
@@ -111,15 +110,24 @@ impl VolumeTransfer<'_> {
         Ok(match self.runtime.volumes(&access.owner, name, false).await?.pop() {
             None => VolumePresence::Absent,
             Some(found) if found.has_driver || is_other(&found.identity) => VolumePresence::Other,
+            Some(found) if self.lacks_writes(&found).await? => VolumePresence::Behind,
             Some(found) if found.mounted || has_process => VolumePresence::Mounted,
             Some(_) => VolumePresence::Unused,
         })
+    }
+
+    async fn lacks_writes(&self, listed: &EngineVolume) -> Result<bool, SessionFailure> {
+        let Ok(record) = crate::rpc::unpack(&self.request.stamp) else { return Ok(false) };
+        Ok(stamps::mismatch(self.runtime, listed, Some(&record)).await?.is_some())
     }
 
     async fn check(&self, must_be_unused: bool) -> Result<(), SessionFailure> {
         match self.presence().await? {
             VolumePresence::Absent => Err(refused("the volume is missing")),
             VolumePresence::Other => Err(refused("it was replaced by another of the same name")),
+            VolumePresence::Behind => Err(refused(
+                "its disk is not mounted, or was reverted; see: orch volume status NAME",
+            )),
             VolumePresence::Mounted if must_be_unused => Err(refused(
                 "a container that is no replica still uses it; stop that, see: docker ps -f volume=NAME",
             )),
@@ -226,7 +234,6 @@ impl VolumeTransfer<'_> {
             self.check(true).await?;
             self.store.exchange_staged(name, staged, both).await?;
         }
-        // The new directory may be empty. No listing scans it before the staged copy is removed.
         self.session.directory_records().await?.accept_replacement(&self.volume()).await;
         Ok(self.store.remove_staged(name, staged, lock).await?)
     }

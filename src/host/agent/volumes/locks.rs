@@ -2,13 +2,13 @@
 //! removed. They belong to the process, since they outlive a connection to the engine.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock};
 
 use crate::model::jobs::job::VolumeSource;
+use crate::model::volumes::volume::VolumeId;
 use crate::tasks::launch_spec::LaunchSpec;
 
 /// What is locked. Several locks are taken in this order.
@@ -17,12 +17,14 @@ pub(crate) enum LockKey {
     Volume(String),
     /// The anonymous volumes of a job.
     Job(String),
-    /// The container through which a volume is probed.
-    Probe(String),
+    /// The container through which the directories of a volume are prepared.
+    Directories(String),
     /// The pause of a container.
     Container(String),
-    /// The file that records the directories of a volume.
-    Record(PathBuf),
+    /// The stamp of a copy.
+    Stamp(VolumeId),
+    /// The import of the image with the agent's program.
+    StampImage,
 }
 
 static LOCKS: Mutex<BTreeMap<LockKey, Weak<RwLock<()>>>> = Mutex::new(BTreeMap::new());

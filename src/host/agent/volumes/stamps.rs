@@ -1,185 +1,244 @@
-//! Reads and writes the stamps of named volumes (`model/volumes/stamp`).
-//!
-//! A stamp is an extended attribute of the volume's directory: a file in it would keep `initdb` from
-//! running, and one beside it would stay when the disk changes. The name of the attribute depends on
-//! that of the volume, so that `cp -a` from another volume does not overwrite it.
+//! When the stamps of named volumes (`model/volumes/stamp`) are read and written; `directory` has how.
 //!
 //! The rise after a writer comes before the report of its end, since an operator may copy the
 //! directory at once. It continues only a stamp that this process has written on the leader's order.
 
-#![expect(clippy::disallowed_methods, reason = "simulated volumes have no directories")]
+mod directory;
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
+use futures::StreamExt as _;
 use parking_lot::Mutex;
-use rustix::fs::{XattrFlags, fgetxattr, fsetxattr};
-use rustix::io::Errno;
 use tokio::time::Instant;
-use xxhash_rust::xxh3::xxh3_64;
 
-use super::store::blocking;
-use crate::model::time::Millis;
-use crate::model::volumes::stamp::{DataStamp, StampAction, StampOrder, StampReading};
-use crate::model::volumes::volume::VolumeId;
-use crate::rpc::v1::EngineVolume;
-use crate::tasks::runtime::Runtime;
+pub(crate) use self::directory::DirectoryAction;
+use super::check::DirectoryRecords;
+use super::locks::{self, LockKey};
+use super::store::VolumeLock;
+use crate::model::time::{Millis, Timestamp};
+use crate::model::volumes::stamp::{
+    DataStamp, FoundStamp, StampAction, StampOrder, StampRecord, is_whole,
+};
+use crate::model::volumes::volume::{VolumeId, VolumeIdentity};
+use crate::rpc::v1::{EngineVolume, StagedCopy, VolumeRequest};
+use crate::rpc::{pack, unpack};
+use crate::tasks::runtime::{Runtime, RuntimeError};
 
-/// More than any stamp has.
-const STAMP_BYTES: usize = 1024;
-/// A file system that does not answer must not hold up the listing of other volumes.
-const TIMEOUT: Duration = Duration::from_secs(2);
+/// A file system or an engine that does not answer must not hold up a listing or a task's end.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// The time between two rises, where each takes a container.
+const COSTLY_RISE_INTERVAL: Duration = Duration::from_secs(300);
+const VOLUMES_IN_FLIGHT: usize = 4;
 
-/// The last stamp that this process has written to each directory. Each is locked during a write.
-static WRITTEN: Mutex<BTreeMap<PathBuf, Arc<Mutex<Option<WrittenStamp>>>>> =
-    Mutex::new(BTreeMap::new());
+/// Like the locks, it belongs to the process, since it outlives a connection to the engine.
+static HISTORY: Mutex<BTreeMap<VolumeId, StampHistory>> = Mutex::new(BTreeMap::new());
 
-struct WrittenStamp {
-    stamp: DataStamp,
-    at: Instant,
-    /// It has followed the end of a writer, and no other has started since.
-    is_final: bool,
+/// What this process has done with a copy.
+#[derive(Clone, Default)]
+struct StampHistory {
+    /// The last stamp that it has written.
+    written: Option<(DataStamp, Instant)>,
+    since: StampEvent,
 }
 
-/// Why the stamp of a volume is read or written.
-enum Occasion {
-    /// The leader's order, and whether a task has the volume.
-    Order(StampAction, bool),
-    WriterStarts,
-    WriterHasEnded,
+/// What has happened to a copy since the last order for it.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum StampEvent {
+    #[default]
+    None,
+    /// A writer has started, or a start was refused.
+    Start,
+    /// The stamp has risen after the end of a writer.
+    End,
 }
 
-/// Returns the stamp that the directory has afterwards, if the occasion has read that. Blocks.
-fn handle(directory: &Path, volume: &str, occasion: Occasion) -> io::Result<Option<DataStamp>> {
-    let known = WRITTEN.lock().entry(directory.to_owned()).or_default().clone();
-    let mut known = known.lock();
-    let was_final = known.as_ref().is_some_and(|it| it.is_final);
-    let is_final = matches!(occasion, Occasion::WriterHasEnded);
-    let action = match (occasion, &mut *known) {
-        (Occasion::Order(StampAction::Raise { .. }, false), _) if was_final => StampAction::Read,
-        (Occasion::Order(action, _), _) => action,
-        (Occasion::WriterHasEnded, Some(last)) => {
-            let elapsed = u64::try_from(last.at.elapsed().as_millis()).unwrap_or_default();
-            StampAction::Raise { record: last.stamp.clone(), at: last.stamp.at + Millis(elapsed) }
-        }
-        (Occasion::WriterStarts, Some(last)) => {
-            last.is_final = false;
-            return Ok(None);
-        }
-        (Occasion::WriterHasEnded | Occasion::WriterStarts, None) => return Ok(None),
+/// A request to a runtime for the stamp of a copy.
+pub struct StampRequest {
+    pub(crate) copy: VolumeId,
+    listed: VolumeIdentity,
+    action: StampAction,
+    /// The sealed copy that gets the stamp in place of the volume.
+    pub(crate) staged: Option<StagedCopy>,
+    /// A runtime leaves it out if it takes a container.
+    pub(crate) is_optional: bool,
+    /// Work that outlives its caller has to hold it.
+    pub(crate) lock: VolumeLock,
+}
+
+impl StampRequest {
+    pub(crate) async fn action(
+        &self,
+        records: &DirectoryRecords,
+    ) -> Result<DirectoryAction, RuntimeError> {
+        let known = records.old_version(&self.copy, &self.listed).await;
+        Ok(DirectoryAction {
+            volume: VolumeId::of_copy(&self.copy.name, self.copy.is_process).0.name,
+            action: self.action.clone(),
+            known: known.map_err(|error| RuntimeError::Failed(error.to_string()))?,
+        })
+    }
+}
+
+fn id_of(listed: &EngineVolume) -> VolumeId {
+    VolumeId { name: listed.name.clone(), is_process: listed.process }
+}
+
+fn history(copy: &VolumeId) -> StampHistory {
+    HISTORY.lock().get(copy).cloned().unwrap_or_default()
+}
+
+fn record_event(copy: &VolumeId, event: StampEvent) {
+    HISTORY.lock().entry(copy.clone()).or_default().since = event;
+}
+
+/// None if the runtime has no stamps, or has left the request out.
+async fn run(
+    runtime: &dyn Runtime,
+    listed: &EngineVolume,
+    action: StampAction,
+    is_optional: bool,
+) -> Result<Option<FoundStamp>, RuntimeError> {
+    let Some(store) = runtime.volume_store().filter(|store| store.simulated().is_none()) else {
+        return Ok(None);
     };
-    let (found, is_new) = apply(directory, volume, &action)?;
-    if is_new {
-        *known = found.clone().map(|stamp| WrittenStamp { stamp, at: Instant::now(), is_final });
+    let copy = id_of(listed);
+    let request = StampRequest {
+        lock: std::sync::Arc::new(locks::exclusive(LockKey::Stamp(copy.clone())).await),
+        copy,
+        listed: VolumeIdentity(listed.identity.clone()),
+        action,
+        staged: listed.staged.iter().find(|staged| staged.sealed).copied(),
+        is_optional,
+    };
+    store.stamp(request).await
+}
+
+/// What a listed volume has in place of the data of its record.
+///
+/// # Errors
+/// Its stamp can't be read.
+pub(crate) async fn mismatch(
+    runtime: &dyn Runtime,
+    listed: &EngineVolume,
+    record: Option<&StampRecord>,
+) -> Result<Option<FoundStamp>, RuntimeError> {
+    let found = run(runtime, listed, StampAction::Read, false).await?;
+    let mismatch = found.filter(|found| !is_whole(record, found));
+    if mismatch.is_some() {
+        record_event(&id_of(listed), StampEvent::Start);
+    }
+    Ok(mismatch)
+}
+
+/// Notes that a task may write to a copy from now on.
+pub(crate) fn record_start(copy: &VolumeId) {
+    if let Some(known) = HISTORY.lock().get_mut(copy) {
+        known.since = StampEvent::Start;
+    }
+}
+
+/// Raises the stamp of a copy whose writer has ended.
+pub(crate) async fn record_end(runtime: &dyn Runtime, copy: VolumeId) {
+    let Some((last, at)) = history(&copy).written else { return };
+    let rise = last.at + Millis(u64::try_from(at.elapsed().as_millis()).unwrap_or_default());
+    let action = StampAction::Follow { record: StampRecord::written(last), rise: Some(rise) };
+    let listed =
+        EngineVolume { name: copy.name.clone(), process: copy.is_process, ..Default::default() };
+    match tokio::time::timeout(TIMEOUT, follow(runtime, &listed, action, false)).await {
+        Ok(Ok(Some(FoundStamp::Stamp(stamp)))) if stamp.at >= rise => {
+            record_event(&copy, StampEvent::End);
+        }
+        _ => record_event(&copy, StampEvent::Start),
+    }
+}
+
+/// Runs an action, and remembers a stamp that it has written.
+async fn follow(
+    runtime: &dyn Runtime,
+    listed: &EngineVolume,
+    action: StampAction,
+    is_optional: bool,
+) -> Result<Option<FoundStamp>, RuntimeError> {
+    let found = run(runtime, listed, action.clone(), is_optional).await?;
+    if let StampAction::Follow { record, rise } = action
+        && let Some(found) = &found
+        && (rise.is_some() || record.is_due())
+    {
+        let stamp = if record.compare(found).is_whole() { found.stamp().cloned() } else { None };
+        let written = stamp.map(|stamp| (stamp, Instant::now()));
+        HISTORY.lock().insert(id_of(listed), StampHistory { written, since: StampEvent::None });
     }
     Ok(found)
 }
 
-/// Returns the stamp that the directory has afterwards, and whether that is new. One descriptor serves all steps, so that a
-/// disk which is mounted meanwhile gets none of them. Blocks.
-fn apply(
-    directory: &Path,
-    volume: &str,
-    action: &StampAction,
-) -> io::Result<(Option<DataStamp>, bool)> {
-    let attribute = format!("user.orch.{:016x}", xxh3_64(volume.as_bytes()));
-    let directory = File::open(directory)?;
-    let mut value = [0; STAMP_BYTES];
-    let found = match fgetxattr(&directory, &attribute, &mut value[..]) {
-        Ok(length) => serde_json::from_slice(&value[..length]).ok(),
-        Err(Errno::NODATA) => None,
-        Err(error) => return Err(error.into()),
-    };
-    let Some(next) = action.next(found.as_ref()) else { return Ok((found, false)) };
-    fsetxattr(&directory, &attribute, &serde_json::to_vec(&next)?, XattrFlags::empty())?;
-    directory.sync_all()?;
-    Ok((Some(next), true))
-}
-
-/// The outer `None`: the agent can't reach the directory, or that has no attributes.
-async fn run(runtime: &dyn Runtime, name: &str, occasion: Occasion) -> Option<Option<DataStamp>> {
-    let store = runtime.volume_store().filter(|store| store.simulated().is_none())?;
-    let (volume, _) = VolumeId::of_copy(name, false);
-    let path = store.directory(Some(name)).await.ok()?.path;
-    let applied = blocking(move || handle(&path, &volume.name, occasion)).await;
-    applied.inspect_err(|error| tracing::debug!(name, %error, "can't stamp a volume")).ok()
-}
-
-/// The stamp of a volume, if it has one that the agent can read.
-pub(crate) async fn read(runtime: &dyn Runtime, name: &str) -> Option<DataStamp> {
-    run(runtime, name, Occasion::Order(StampAction::Read, false)).await.flatten()
-}
-
-/// Notes that a task may write to a volume from now on.
-pub(crate) async fn record_start(runtime: &dyn Runtime, name: &str) {
-    run(runtime, name, Occasion::WriterStarts).await;
-}
-
-/// Raises the stamp of a volume whose writer has ended.
-pub(crate) async fn record_end(runtime: &dyn Runtime, name: &str) {
-    run(runtime, name, Occasion::WriterHasEnded).await;
-}
-
 /// Carries out an order on a volume that was just listed, if that is the one which it means.
-pub(crate) async fn follow(
+async fn obey(
     runtime: &dyn Runtime,
     listed: &EngineVolume,
-    order: StampOrder,
-) -> Option<StampReading> {
-    let marks = listed.marks.as_ref().zip(order.mark);
-    let is_rolled_back = marks.is_some_and(|(marks, mark)| mark.is_missing_from(&marks.times));
-    // A move may be about to exchange its directory.
-    if listed.identity != order.identity.0 || !listed.staged.is_empty() || listed.unchecked {
-        return None;
+    order: &StampOrder,
+) -> Result<Option<FoundStamp>, RuntimeError> {
+    // A move is about to exchange the directory of a volume with a sealed copy.
+    if order.identity.differs_from(&VolumeIdentity(listed.identity.clone()))
+        || listed.staged.iter().any(|staged| staged.sealed)
+    {
+        return Ok(None);
     }
-    let action = if is_rolled_back { StampAction::Read } else { order.action };
-    let found = tokio::time::timeout(
-        TIMEOUT,
-        run(runtime, &listed.name, Occasion::Order(action, listed.mounted)),
-    )
-    .await
-    .ok()??;
-    Some(StampReading { branch: order.branch, found })
+    let marks = listed.marks.as_ref().zip(order.mark);
+    let is_reverted = marks.is_some_and(|(marks, mark)| mark.is_missing_from(&marks.times));
+    let (StampAction::Follow { record, rise }, false) = (&order.action, is_reverted) else {
+        return run(runtime, listed, StampAction::Read, false).await;
+    };
+    let StampHistory { written, since } = history(&id_of(listed));
+    // A copy that was made after the end of its writer stays valid.
+    let rise = if since == StampEvent::End && !listed.mounted { None } else { *rise };
+    let is_recorded = written.as_ref().is_none_or(|(stamp, _)| stamp == record.stamp());
+    let has_risen = written.is_some_and(|(_, at)| at.elapsed() < COSTLY_RISE_INTERVAL);
+    let is_optional = !record.is_due()
+        && record.mismatch().is_none()
+        && since != StampEvent::Start
+        && is_recorded
+        && (rise.is_none() || has_risen);
+    follow(runtime, listed, StampAction::Follow { record: record.clone(), rise }, is_optional).await
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::model::time::Timestamp;
-
-    #[test]
-    fn only_the_stamp_of_the_record_rises() {
-        let dir = tempfile::tempdir().unwrap();
-        let run = |volume, action| apply(dir.path(), volume, &action).unwrap().0;
-        let raise =
-            |record: &DataStamp| StampAction::Raise { record: record.clone(), at: Timestamp(9) };
-        let first = DataStamp::begin(None, 7, Timestamp(1));
-        assert_eq!(run("db", raise(&first)), None);
-        run("db", StampAction::Write(first.clone()));
-        let second = run("db", raise(&first)).unwrap();
-        assert_eq!((second.at, run("other", StampAction::Read)), (Timestamp(9), None));
-        run("db", StampAction::Write(first.clone()));
-        assert_eq!(run("db", raise(&second)), Some(first));
+/// Adds the stamps that a request asks for to the volumes of a runtime.
+pub(crate) async fn add_to(
+    runtime: &dyn Runtime,
+    volumes: &mut [EngineVolume],
+    request: &VolumeRequest,
+) {
+    let orders = request.stamp_orders.iter().filter_map(|one| unpack::<StampOrder>(one).ok());
+    let orders = &BTreeMap::from_iter(orders.map(|order| (order.id.copy(order.number), order)));
+    let is_single = !request.name.is_empty();
+    let mut each = Vec::new();
+    for listed in volumes.iter_mut().filter(|one| one.job.is_empty() && !one.has_driver) {
+        listed.unchecked = is_single;
+        each.push(async move {
+            let found = match orders.get(&id_of(listed)) {
+                Some(order) => obey(runtime, listed, order).await,
+                None if request.changed.contains(&listed.name) => {
+                    run(runtime, listed, StampAction::Renew(first_stamp()), false).await
+                }
+                None if is_single => run(runtime, listed, StampAction::Read, false).await,
+                None => Ok(None),
+            };
+            listed.unchecked &= found.is_err();
+            match found {
+                Ok(None) => {}
+                Ok(Some(found)) => listed.stamp = pack(&found).unwrap_or_default().into(),
+                Err(error) => tracing::warn!(volume = listed.name, %error, "can't read a stamp"),
+            }
+        });
     }
+    let all = futures::stream::iter(each).buffer_unordered(VOLUMES_IN_FLIGHT).count();
+    let _ = tokio::time::timeout(TIMEOUT, all).await;
+}
 
-    #[test]
-    fn the_rise_after_a_writer_is_not_repeated_and_never_helps_an_older_disk() {
-        let dir = tempfile::tempdir().unwrap();
-        let run = |occasion| handle(dir.path(), "db", occasion).unwrap();
-        let first = DataStamp::begin(None, 7, Timestamp(1));
-        let raise = || {
-            Occasion::Order(StampAction::Raise { record: first.clone(), at: Timestamp(9) }, false)
-        };
-        run(Occasion::Order(StampAction::Write(first.clone()), true));
-        let last = run(Occasion::WriterHasEnded);
-        assert!(last.as_ref() != Some(&first) && run(raise()) == last);
-        run(Occasion::WriterStarts);
-        assert_ne!(run(raise()), last);
-        apply(dir.path(), "db", &StampAction::Write(first.clone())).unwrap();
-        assert_eq!(run(Occasion::WriterHasEnded), Some(first));
-    }
+fn first_stamp() -> DataStamp {
+    DataStamp::begin(
+        None,
+        crate::clock::random(),
+        Timestamp(crate::clock::wall_nanos() / 1_000_000),
+    )
 }

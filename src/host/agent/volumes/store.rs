@@ -15,10 +15,13 @@ use orch_copier::{CopyChannel, TreeReceiver, TreeSender, measure, usable_bytes};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-use super::check::mounts_in;
+use super::check::{DirectoryRecords, VolumePlace, mounts_in};
 use super::locks::{self, LockKey};
 use super::simulated::SimulatedVolumes;
 use super::staging::{StagingDirectory, staged_bytes};
+use super::stamps::StampRequest;
+use crate::env::Offload;
+use crate::model::volumes::stamp::FoundStamp;
 use crate::rpc::v1::{StagedCopy, TransferRequest, VolumeFacts};
 use crate::tasks::launch_spec::TaskOwner;
 use crate::tasks::runtime::{RuntimeError, RuntimeFuture};
@@ -80,14 +83,9 @@ pub trait VolumeStore: Send + Sync {
 
     fn remove_volume<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, ()>;
 
-    /// Updates the record of a volume whose directory no listing can scan.
-    fn probe_volume<'a>(
-        &'a self,
-        _: &'a TaskOwner,
-        _name: &'a str,
-        _image: Option<&'a str>,
-    ) -> RuntimeFuture<'a, ()> {
-        Box::pin(async { Ok(()) })
+    /// Returns what a copy has afterwards; none if the runtime has no stamps, or leaves it out.
+    fn stamp(&self, _: StampRequest) -> RuntimeFuture<'_, Option<FoundStamp>> {
+        Box::pin(async { Ok(None) })
     }
 
     /// What takes the place of the engine and of directories in backups, restores and removals.
@@ -207,6 +205,22 @@ pub trait VolumeStore: Send + Sync {
             .await
         })
     }
+}
+
+/// Carries out a request for a volume whose directory the agent can write to.
+pub(crate) async fn stamp_directory(
+    request: StampRequest,
+    directory: PathBuf,
+    data_dir: &Path,
+) -> Result<Option<FoundStamp>, RuntimeError> {
+    let action = request.action(&DirectoryRecords::new(data_dir, Offload::Threads)).await?;
+    let staged = request.staged.map(|staged| StagingDirectory::new(&directory, staged).contents());
+    let top = staged.unwrap_or(directory);
+    blocking(move || {
+        let _lock = request.lock;
+        action.apply(VolumePlace { top: &top, host_root: Path::new("/"), on_host: &top }).map(Some)
+    })
+    .await
 }
 
 /// Refuses a directory whose removal would delete files elsewhere. Blocks.

@@ -152,6 +152,7 @@ fn recovered(number: usize, replaces: Option<CopyId>) -> OperationVolume {
         project: parsed(PROJECT),
         name: id.name.clone(),
         series: format!("{number:016x}"),
+        stamp: None,
     };
     let source = OperationSource::Snapshot(Box::new(OperationSnapshot {
         backup: BackupId { project: parsed(PROJECT), name: parsed("nightly") },

@@ -132,7 +132,8 @@ impl VolumeCatalog {
         let known = self.state.volumes().get(&id).and_then(|one| one.copies.get(&copy));
         let inactive = self.state.volumes().inactive_copy(node, &id.copy(copy.number));
         let found = VolumeIdentity(volume.identity.clone());
-        known.is_some_and(|known| known.is_replaced_by(&found))
+        let stamp = volume.found_stamp();
+        known.is_some_and(|it| it.is_replaced_by(&found) || it.is_lacking_in(stamp.as_ref()))
             || inactive.is_some_and(|known| known.identity.differs_from(&found))
     }
 
@@ -141,7 +142,11 @@ impl VolumeCatalog {
         let (id, copy) = copy_of(volume, node);
         let known = self.state.volumes().get(&id).and_then(|one| one.copies.get(&copy));
         let found = VolumeIdentity(volume.identity.clone());
-        known.is_some_and(|known| known.is_rolled_back() && !known.identity.differs_from(&found))
+        let stamp = volume.found_stamp().filter(|found| found.stamp().is_some());
+        known.is_some_and(|known| {
+            (known.is_rolled_back() || known.is_lacking_in(stamp.as_ref()))
+                && !known.identity.differs_from(&found)
+        })
     }
 
     /// Whether a job of the project has the name, or the project has claimed it.
@@ -418,15 +423,9 @@ impl VolumeCatalog {
                 && job.spec().kind == JobKind::Workflow
                 && volumes_of(&self.state, job.spec()).any(|(one, _)| one == id)
         });
-        let mut record = query::volumes::records::record(&self.state, &id, &copy, &|job| {
+        let record = query::volumes::records::record(&self.state, &id, &copy, &|job| {
             caller.may(read, Some(&job.project))
         });
-        if !volume.replaced_path.is_empty()
-            && let Some(warning) = record.as_mut().and_then(|record| record.warning.as_mut())
-        {
-            let path = &volume.replaced_path;
-            *warning = format!("its subdirectory {path} is not the one with its data; {warning}");
-        }
         Some(VolumeRow {
             used_by_runs,
             removal_warning: self.removal_warning(&volume, node, project),

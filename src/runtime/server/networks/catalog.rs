@@ -82,6 +82,9 @@ fn job_members(state: &State, id: &JobId, is_auth_job: bool) -> BTreeMap<Network
     let lost_ids: BTreeSet<AllocId> = lost.iter().map(|alloc| alloc.id).collect();
     for alloc in state.live_of(id).chain(lost.into_iter().filter(|alloc| alloc.ended())) {
         let Some(address) = alloc.grant.address else { continue };
+        if state.is_of_original(alloc) {
+            continue;
+        }
         let Some(spec) = state.spec_of(alloc) else { continue };
         let Some(task) = spec.cluster_task() else { continue };
         let ready = state.serves(job, alloc) && !alloc.has_exited();

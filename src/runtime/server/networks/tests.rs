@@ -11,7 +11,7 @@ use std::sync::Arc;
 use futures::FutureExt as _;
 use tokio::sync::Notify;
 
-use super::NetworkHub;
+use super::{NetworkCatalog, NetworkHub};
 use crate::limits::SCARCE_ADDRESSES_LEASED;
 use crate::model::access::{MemberId, MemberRole};
 use crate::model::jobs::allocation::{AllocReport, AllocStatus, Health};
@@ -27,7 +27,7 @@ use crate::rpc;
 use crate::state::access::AccessChange;
 use crate::state::networks::{AnnouncedTunnel, NetworkChange};
 use crate::state::projects::ProjectChange;
-use crate::state::{Command, Placement, Placements, Stamp, State};
+use crate::state::{Command, Placement, Placements, RestoreOptions, Stamp, State};
 
 const SHOP: &str = "networks: { shop: { scope: cluster } }";
 const OTHER: &str = "networks: { other: { scope: cluster } }";
@@ -175,6 +175,21 @@ impl Cluster {
 
     fn leases(&self, node: u8) -> Option<usize> {
         self.state.networks().hosts().get(&name(node)).map(|host| host.leases.len())
+    }
+}
+
+#[test]
+fn a_rehearsal_names_no_replica_of_the_original_cluster() {
+    let mut cluster = Cluster::new();
+    cluster.run("db", SHOP, 2);
+    for (rehearsal, count) in [(false, 1), (true, 0)] {
+        let mut copy = State::newest();
+        crate::tests::apply(&mut copy, Command::FoundCluster { cluster_id: 2 });
+        let options = RestoreOptions { rehearsal, ..RestoreOptions::default() };
+        let copy = copy.after_restore(&cluster.state, &options, cluster.state.stamp().at).unwrap();
+        let catalog = NetworkCatalog::of(&copy);
+        let members = catalog.ids().map(|id| catalog.layout(id).contents.members.len());
+        assert_eq!(members.sum::<usize>(), count, "{rehearsal}");
     }
 }
 

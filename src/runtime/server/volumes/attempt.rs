@@ -13,7 +13,7 @@ use super::inspection::{
     check_containers, empty_leftovers, id_of, inspect_move, is_anonymous_member, marked_volumes_on,
     volumes_on,
 };
-use super::listings::newest_mark;
+use super::listings::{newest_mark, stamp_of};
 use super::staging::{end_staged, ending_requests, exchange_staged, staged_by};
 use super::transfer::{TransferCounts, TransferSession, request, run_pass};
 use crate::limits::MOVE_STALL_MS;
@@ -139,16 +139,23 @@ impl MoveAttempt<'_> {
         self.step(switch).await
     }
 
-    /// Has the new node mark its copies, so that no older state of it passes for the moved data.
+    /// Has the new node stamp its copies, so that no older state of it passes for the moved data.
     async fn switch_step(&self) -> Result<MoveStep, OperationError> {
         let state = self.attempt.state();
         let named = self.one.copies.iter().filter(|copy| copy.replica.is_none());
         let named: Vec<_> = named.map(|copy| copy.target.clone()).collect();
         let changed = named.iter().map(|id| id.name.clone()).collect();
         let listed = marked_volumes_on(self.agents, &state, &self.one.order.to, changed).await?;
-        let marks = listed.iter().filter_map(|found| Some((id_of(found), newest_mark(found)?)));
-        let marks = marks.filter(|(id, _)| named.contains(id)).collect();
-        Ok(MoveStep::MarkedSwitch(self.progress(), marks))
+        let moved = || listed.iter().filter(|found| named.contains(&id_of(found)));
+        let stamps = moved()
+            .filter_map(|found| Some((id_of(found), stamp_of(&state, found)?.stamp()?.clone())));
+        let stamps = Vec::from_iter(stamps);
+        if !stamps.is_empty() {
+            return Ok(MoveStep::StampedSwitch(self.progress(), stamps));
+        }
+        // An agent of 0.5.0 has only marks.
+        let marks = moved().filter_map(|found| Some((id_of(found), newest_mark(found)?)));
+        Ok(MoveStep::MarkedSwitch(self.progress(), marks.collect()))
     }
 
     /// A node that was lost during the move may be on probation.
@@ -205,10 +212,11 @@ impl MoveAttempt<'_> {
         let mut all = Vec::new();
         for copy in &self.one.copies {
             let (id, source) = CopyId::parse(&copy.source, &order.from);
-            let number = {
-                let state = self.attempt.state();
-                state.volumes().get(&id).and_then(|volume| volume.copies.get(&source)?.last_move)
-            };
+            let state = self.attempt.state();
+            let known = state.volumes().get(&id).and_then(|volume| volume.copies.get(&source));
+            let number = known.and_then(|known| known.last_move);
+            let stamp = known.and_then(|known| crate::rpc::pack(known.stamp_record()?).ok());
+            drop(state);
             let handover = VolumeHandover {
                 number: number.unwrap_or_default(),
                 source_identity: copy.source_identity.0.clone(),
@@ -219,6 +227,7 @@ impl MoveAttempt<'_> {
             };
             let send = TransferRequest {
                 handover: Some(handover),
+                stamp: stamp.unwrap_or_default().into(),
                 ..request(TransferAction::Send, &copy.source, &copy.source_identity)
             };
             let (source, facts) = TransferSession::open(agents, &order.from, send).await?;

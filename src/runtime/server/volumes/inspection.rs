@@ -35,7 +35,7 @@ pub(super) async fn volumes_on(
     marked_volumes_on(agents, state, node, Vec::new()).await
 }
 
-/// The volumes of a node, after it has given those with the names in `changed` a new mark.
+/// The volumes of a node, after it has given those with the names in `changed` a new stamp.
 pub(super) async fn marked_volumes_on(
     agents: &dyn SessionOpener,
     state: &State,

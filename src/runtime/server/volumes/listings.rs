@@ -22,12 +22,12 @@ use crate::model::name::{NodeName, ProjectName};
 use crate::model::nodes::node::{Node, NodeState};
 use crate::model::projects::ownership::{ClusterName, NameKind};
 use crate::model::values::validate::is_volume_name;
-use crate::model::volumes::stamp::StampAction;
+use crate::model::volumes::stamp::{FoundStamp, StampAction, StampOrder};
 use crate::model::volumes::volume::{VolumeEvent, VolumeId, VolumeIdentity};
+use crate::rpc::pack;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{EngineVolume, EngineVolumes, VolumeRequest};
-use crate::rpc::{pack, unpack};
 use crate::state::format::Rule;
 use crate::state::volumes::{CopyId, FoundVolume, HandoverTarget, VolumeChange, VolumeListing};
 use crate::state::{AllocChange, Command, Event, State};
@@ -45,6 +45,8 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 const NODES_IN_FLIGHT: usize = 16;
 /// Bytes of an identity. Internal.
 const IDENTITY_BYTES_MAX: usize = 64;
+/// Bytes of a packed stamp. Internal.
+const STAMP_BYTES_MAX: usize = 4096;
 
 /// Why the volumes of a node were not recorded.
 #[derive(Debug, thiserror::Error)]
@@ -285,16 +287,35 @@ impl VolumeListings {
             Duration::from_millis(fault::number("MISSING_VOLUME_MS", MISSING_INTERVAL_MS));
         let of_copies = copies.map(|(_, copy)| if copy.is_gone() { missing } else { INTERVAL });
         let next = state.stamp_orders(&node.name, self.consensus.state_time());
-        let of_stamps = next.iter().filter_map(|one| match one.action {
-            // An agent that can't write a stamp is not asked more often for that.
-            StampAction::Write(_) => {
-                orders.iter().all(|old| old.branch != one.branch).then_some(BATCH_DELAY)
+        let of_stamps = next.iter().filter_map(|one| {
+            // An agent that can't write a stamp is not asked at once again.
+            let is_repeated = orders.iter().any(|old| is_repetition(old, one));
+            match &one.action {
+                StampAction::Follow { record, rise } if !record.is_due() => {
+                    rise.map(|_| STAMP_INTERVAL)
+                }
+                _ if state
+                    .volumes()
+                    .inactive_copy(&node.name, &one.id.copy(one.number))
+                    .is_some() =>
+                {
+                    None
+                }
+                _ => Some(if is_repeated { STAMP_INTERVAL } else { BATCH_DELAY }),
             }
-            StampAction::Raise { .. } => Some(STAMP_INTERVAL),
-            StampAction::Read => None,
         });
         Ok(of_copies.chain(of_stamps).min())
     }
+}
+
+fn is_repetition(old: &StampOrder, new: &StampOrder) -> bool {
+    let is_same = match (&old.action, &new.action) {
+        (StampAction::Follow { record: old, .. }, StampAction::Follow { record, .. }) => {
+            record.continues(old)
+        }
+        (old, new) => old == new,
+    };
+    is_same && old.id == new.id && old.number == new.number
 }
 
 pub(crate) async fn list(
@@ -331,6 +352,12 @@ pub(crate) fn found_volume(volume: EngineVolume, project: ProjectName) -> FoundV
         mark: None,
         stamp: None,
     }
+}
+
+/// What a node has found on a volume, if the log can have that.
+pub(super) fn stamp_of(state: &State, volume: &EngineVolume) -> Option<FoundStamp> {
+    let is_stored = state.has(Rule::DataStamps) && volume.stamp.len() <= STAMP_BYTES_MAX;
+    is_stored.then(|| volume.found_stamp())?
 }
 
 /// The last mark that a node has given a volume.
@@ -407,7 +434,7 @@ fn recorded(state: &State, node: &NodeName, volumes: Vec<EngineVolume>) -> Vec<F
         let project =
             project.or_else(|| named.get(id.name.as_str()).map(|project| (*project).clone()));
         let sent_to = unknown_move(state, node, &volume);
-        let stamp = unpack(&volume.stamp).ok();
+        let stamp = stamp_of(state, &volume);
         let copy = CopyId { node: node.clone(), number };
         let marks = volume.marks.as_ref();
         let mark = marks.and_then(|marks| state.compare_marks(&id, &copy, &marks.times));

@@ -146,19 +146,21 @@ impl VolumeMoves {
         else {
             return Ok(());
         };
-        // Only a listing by name checks the disks of a volume that its agent can't reach.
+        // A listing by name reads the stamp.
         let name = named.name.clone();
         let request = VolumeRequest { name, process: named.is_process, ..VolumeRequest::default() };
         let listed = list(&self.0, new, request).await.map_err(|why| {
             OperationError::Interrupted(format!("can't list the volumes of {new}: {why}"))
         })?;
         let (id, copy) = CopyId::parse(named, new);
+        let known = state.volumes().get(&id).and_then(|volume| volume.copies.get(&copy));
         // A copy only has the data of its move once its sealed copy is exchanged.
         let has_data = listed.iter().any(|found| {
             let marks = found.marks.as_ref();
             let mark = marks.and_then(|marks| state.compare_marks(&id, &copy, &marks.times));
             found.name == named.name
                 && !found.unchecked
+                && !known.is_some_and(|known| known.is_lacking_in(found.found_stamp().as_ref()))
                 && mark != Some(ListedMark::RolledBack)
                 && found.identity == current.0
                 && found.staged.iter().all(|staged| !staged.sealed)

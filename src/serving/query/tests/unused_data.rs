@@ -601,6 +601,7 @@ fn a_recovery_is_not_advised_while_it_runs() {
             project: Default::default(),
             name: "data".into(),
             series: "1".into(),
+            stamp: None,
         },
         allow_damaged: false,
     };

@@ -10,6 +10,7 @@ use crate::model::jobs::job::{JobKind, JobSpec};
 use crate::model::name::JobId;
 use crate::model::runs::workflow::StepAction;
 use crate::model::time::Millis;
+use crate::model::volumes::stamp::FoundStamp;
 use crate::model::volumes::volume::{VolumeId, VolumeUse, recover_command, rolled_back_text};
 use crate::planner::scheduler::refusal_when_empty;
 use crate::state::volumes::{CopyCondition, CopyId, OperationKind, OperationRecord, Volume};
@@ -108,7 +109,8 @@ fn lost_copy_advice(state: &State, id: &VolumeId, copy: &CopyId) -> Option<Strin
 fn from_backup(state: &State, id: &VolumeId, copy: &CopyId) -> Option<String> {
     let known = state.volumes().get(id)?.copies.get(copy)?;
     let has_node = state.node(&copy.node).is_some();
-    if has_node && !known.is_gone() {
+    // The text for a copy that is behind its record has weighed its backup.
+    if has_node && (!known.is_gone() || known.stamp_gap().is_some()) {
         return None;
     }
     let last = known.backup.as_ref()?;
@@ -133,10 +135,15 @@ fn unmounted(state: &State, id: &VolumeId, copy: &CopyId) -> Option<String> {
             node,
             &volume.project,
             volume.copies.get(copy)?.stamp_gap(),
+            if volume.is_unused(copy) { None } else { volume.copies.get(copy)?.newer_backup() },
         ));
     }
+    let place = match volume.copies.get(copy)?.stamp_mismatch() {
+        Some(FoundStamp::MissingDisk(path)) => format!("subdirectory {path} of volume {name}"),
+        _ => format!("volume {name}"),
+    };
     let mut text = format!(
-        "the disk of volume {name} may not be mounted on {node}, or an old one is mounted over it; \
+        "the disk of {place} may not be mounted on {node}, or an old one is mounted over it; \
          mount or unmount that, and its jobs continue"
     );
     if is_replaced {

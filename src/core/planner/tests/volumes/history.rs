@@ -46,7 +46,12 @@ fn a_copy_that_returns_after_its_job_has_continued_awaits_a_choice() {
         },
         |site| {
             site.lose("n0");
-            site.move_db("n1");
+            site.restore_copy("n1");
+            // A constraint does not take the job from a host that may only be cut off.
+            let pinned = "replicas: 1, placement: { require: ['node.name == n1'] }";
+            assert!(site.run(with_data("db", "", pinned)).is_empty());
+            site.choose("n1");
+            site.settle();
         },
     ];
     for continue_without in ways {

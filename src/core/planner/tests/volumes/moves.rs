@@ -6,6 +6,7 @@ mod operations;
 mod outdated;
 mod recovery;
 mod staging;
+mod stamps;
 mod turns;
 mod undo;
 

@@ -40,6 +40,7 @@ impl ApplyContext<'_> {
         let mut record = VolumeCopy {
             status: CopyStatus::Present,
             identity: old.identity.clone(),
+            stamp: old.stamp.clone(),
             seen: self.stamp.index,
             ..VolumeCopy::default()
         };
@@ -61,6 +62,9 @@ impl ApplyContext<'_> {
         *table.add_copy(&id, project, &copy) = record;
         table.changed = self.stamp.index;
         self.number_move(&id, &copy);
+        if let Some(left) = old.stamp.as_ref().and_then(|record| record.written_stamp()) {
+            self.begin_branch(&id, &copy, Some(left), Some(left));
+        }
     }
 
     /// Records that these replicas of a job have their anonymous volumes and their home on a node.

@@ -11,6 +11,7 @@ use crate::model::time::{Millis, Timestamp};
 use crate::model::volumes::moves::{
     InactiveStatus, MoveOrder, MovePhase, MoveProgress, MoveSource, MoveUndo, VolumeMove,
 };
+use crate::model::volumes::stamp::DataStamp;
 use crate::model::volumes::survey::VolumeSurvey;
 use crate::model::volumes::volume::{VolumeEvent, VolumeId, VolumeIdentity};
 use crate::state::allocations::truncate;
@@ -78,6 +79,8 @@ pub enum MoveStep {
     SwitchBack,
     /// Like `Switch`, with the marks that the new node has then given its copies.
     MarkedSwitch(MoveProgress, Vec<(VolumeId, u64)>),
+    /// Like `Switch`, with the stamps that the new node has given its copies.
+    StampedSwitch(MoveProgress, Vec<(VolumeId, DataStamp)>),
 }
 
 impl MoveStep {
@@ -236,7 +239,9 @@ impl ApplyContext<'_> {
             }
             // The stop is checked again, since a node may have been lost during the pass.
             (
-                MoveStep::Switch(progress) | MoveStep::MarkedSwitch(progress, _),
+                MoveStep::Switch(progress)
+                | MoveStep::MarkedSwitch(progress, _)
+                | MoveStep::StampedSwitch(progress, _),
                 MovePhase::Verifying,
             ) => {
                 self.require_stopped(&one)?;
@@ -247,9 +252,14 @@ impl ApplyContext<'_> {
                         self.replace_mark(&id, &copy, Some(ListedMark::Newest(*at)));
                     }
                 }
+                let stamps =
+                    if let MoveStep::StampedSwitch(_, all) = step { &all[..] } else { &[] };
                 for moved in &one.copies {
                     let (id, copy) = CopyId::parse(&moved.target, &one.order.to);
-                    self.begin_branch(&id, &copy);
+                    let known = self.state.volumes.get(&id).and_then(|it| it.copies.get(&copy));
+                    let parent = known.and_then(|known| known.recorded_stamp()).cloned();
+                    let found = stamps.iter().find(|(named, _)| *named == moved.target);
+                    self.begin_branch(&id, &copy, parent.as_ref(), found.map(|(_, stamp)| stamp));
                 }
                 self.record_switch(&one);
                 one.progress = *progress;

@@ -15,6 +15,7 @@ use crate::model::volumes::moves::{
     InactiveCopy, InactiveStatus, MoveMembers, MoveOrder, MovePhase, MoveSource, MovedVolume,
     OutdatedTarget, StagedOutcome, VolumeMove,
 };
+use crate::model::volumes::stamp::FoundStamp;
 use crate::model::volumes::volume::{VolumeEvent, VolumeId, VolumeIdentity};
 use crate::replay::AgentFeature;
 use crate::state::format::Rule;
@@ -36,7 +37,10 @@ impl VolumeTable {
         first.or_else(|| (0..u32::MAX).find(is_free)).unwrap_or_default()
     }
 
-    fn inactive_on(&self, node: &NodeName) -> impl Iterator<Item = (&VolumeId, &InactiveCopy)> {
+    pub(in crate::volumes) fn inactive_on(
+        &self,
+        node: &NodeName,
+    ) -> impl Iterator<Item = (&VolumeId, &InactiveCopy)> {
         let first = (node.clone(), VolumeId { name: String::new(), is_process: false });
         let own = self.inactive.range(first..).take_while(move |((other, _), _)| other == node);
         own.map(|((_, id), copy)| (id, copy))
@@ -297,8 +301,12 @@ impl ApplyContext<'_> {
         let written = copies.iter().filter(|copy| !copy.is_staged);
         for MovedVolume { target, target_identity: identity, replica, .. } in written.cloned() {
             let replica = replica.zip(Some(AllocId(self.state.next_alloc)));
-            let copy =
-                InactiveCopy { identity, status: InactiveStatus::Incomplete(one.id), replica };
+            let copy = InactiveCopy {
+                identity,
+                status: InactiveStatus::Incomplete(one.id),
+                replica,
+                stamp: None,
+            };
             self.state.volumes.inactive.insert((to.clone(), target), copy);
         }
         one.copies = copies;
@@ -366,8 +374,16 @@ impl ApplyContext<'_> {
         let key = (node.clone(), listed.id.copy(listed.number));
         let all = &mut self.state.volumes.inactive;
         let nodes = &self.state.nodes;
-        if all.get(&key).is_some_and(|known| !known.identity.differs_from(&listed.identity)) {
-            return true;
+        if let Some(known) = all.get(&key).filter(|it| !it.identity.differs_from(&listed.identity))
+        {
+            let found = listed.stamp.as_ref().and_then(FoundStamp::stamp);
+            let stamps = found.zip(known.stamp.as_deref());
+            let was_used = matches!(known.status, InactiveStatus::Outdated { .. })
+                && stamps.is_some_and(|(found, left)| found.has_branched_off(left.stamp()));
+            if was_used {
+                all.remove(&key);
+            }
+            return !was_used;
         }
         all.remove(&key);
         self.work.add_each(all.len(), cost::SCAN);
@@ -439,7 +455,9 @@ impl VolumeTable {
                 self.inactive.insert(key, known);
             }
         }
+        let (id, source) = CopyId::parse(&moved.source, from);
         let old = InactiveCopy {
+            stamp: self.get(&id).and_then(|volume| volume.copies.get(&source)?.stamp.clone()),
             identity: moved.source_identity.clone(),
             status: outdated(since, false),
             replica: moved.replica.clone().zip(Some(last)),

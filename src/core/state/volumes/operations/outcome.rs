@@ -6,6 +6,7 @@ use super::record::{
 use crate::model::backups::CopyBackup;
 use crate::model::name::{AllocId, NodeName};
 use crate::model::volumes::moves::{InactiveCopy, InactiveStatus};
+use crate::model::volumes::stamp::FoundStamp;
 use crate::model::volumes::volume::{VolumeEvent, VolumeId, VolumeIdentity};
 use crate::state::ApplyContext;
 use crate::state::volumes::table::RecordOrigin;
@@ -77,6 +78,13 @@ impl ApplyContext<'_> {
             if let Some(origin) = known.and_then(|known| known.origin.as_mut()) {
                 origin.unread = part.result().map_or(0, |result| result.unread_count);
             }
+            // Its branch continues the snapshot, and not the writes that it has replaced.
+            if let Some(OperationSource::Snapshot(from)) = &part.source
+                && let Some(parent) = from.item.stamp.as_deref()
+            {
+                let written = found.stamp.as_ref().and_then(FoundStamp::stamp);
+                self.begin_branch(&id, &copy, Some(parent), written);
+            }
         }
         if order.kind != OperationKind::Recovery {
             return;
@@ -107,6 +115,7 @@ impl ApplyContext<'_> {
         if let Some(own) = &part.anonymous
             && !is_inactive
         {
+            self.forget_anonymous_data(own, node);
             // A node that the replica has left may have an older volume for the same path.
             if self.state.dropped_volume_node(&own.job, own.index, &own.path) == Some(node) {
                 self.record_anonymous_removal(&own.job, own.index, &own.path);
@@ -158,7 +167,8 @@ impl ApplyContext<'_> {
         if !part.exists && (!may_return || identity.is_assigned()) {
             let last = AllocId(self.state.next_alloc);
             let replica = part.anonymous.as_ref().map(|own| ((own.job.clone(), own.index), last));
-            let copy = InactiveCopy { identity, status: InactiveStatus::Discarded, replica };
+            let copy =
+                InactiveCopy { identity, status: InactiveStatus::Discarded, replica, stamp: None };
             self.state.volumes.inactive.insert(key, copy);
         }
         let (id, copy) = CopyId::parse(&part.volume, &order.node);
@@ -173,6 +183,7 @@ impl ApplyContext<'_> {
             known.own_series = known.series().map(str::to_owned);
             known.identity = VolumeIdentity::default();
             known.mark = None;
+            known.stamp = None;
             known.status = CopyStatus::Replaced;
         } else {
             known.status = CopyStatus::Missing;

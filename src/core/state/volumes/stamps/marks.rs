@@ -1,5 +1,5 @@
-//! Notices that a node has an older copy of its agent's data directory, as after a restore of the
-//! host: its record of a copy lacks the last [`CopyMark`] that it has reported.
+//! Notices that a host was reverted while a copy has no stamp yet: its agent's record lacks the last
+//! [`CopyMark`] that an agent of 0.5.0 has reported.
 
 use serde::{Deserialize, Serialize};
 
@@ -44,7 +44,7 @@ impl VolumeCopy {
         let is_same = !self.identity.differs_from(&listed.identity);
         let is_kept = self.status != CopyStatus::New && !self.is_disposable;
         self.mark = match listed.mark {
-            _ if !is_kept => None,
+            _ if !is_kept || self.stamped_at().is_some() => None,
             // Another volume in its place says nothing of this one, and one reset has to accept it.
             _ if !is_same => self.mark.map(|mark| ReportedMark { is_missing: false, ..mark }),
             Some(ListedMark::Newest(at)) => Some(ReportedMark { agent_id, at, is_missing: false }),
@@ -71,7 +71,8 @@ impl State {
         let node = copy.node.clone();
         if status == CopyCondition::Replaced && known.is_some_and(VolumeCopy::is_rolled_back) {
             let gap = known.and_then(VolumeCopy::stamp_gap);
-            return VolumeWait::RolledBack { volume, project, node, gap };
+            let saved_at = known.and_then(VolumeCopy::newer_backup);
+            return VolumeWait::RolledBack { volume, project, node, gap, saved_at };
         }
         VolumeWait::Missing { volume, project, node, status }
     }
@@ -108,7 +109,7 @@ impl State {
                 let id = CopyId { node: alloc.node.clone(), number: one.number };
                 let copy = self.volumes.get(&one.id).and_then(|volume| volume.copies.get(&id));
                 one.mark = copy.and_then(|copy| self.expected_mark(&alloc.node, copy));
-                one.stamp = copy.and_then(VolumeCopy::expected_stamp);
+                one.stamp = copy.and_then(VolumeCopy::stamp_record).cloned().map(Box::new);
                 if one.expected.is_some() && self.has(Rule::DataStamps) {
                     one.last_move = copy.map(|copy| copy.last_move.unwrap_or_default());
                 }

@@ -1,7 +1,7 @@
 //! The records of the stamps on copies (`model/volumes/stamp`).
 //!
-//! A copy that is behind its record counts as replaced. One without a stamp is judged by its identity
-//! and its `marks` alone, and gets a stamp if those accept it.
+//! A copy that is behind its record, or lacks its stamp, counts as replaced. Until its first stamp,
+//! it is judged by the `marks` of 0.5.0.
 
 pub(super) mod marks;
 
@@ -11,45 +11,65 @@ use super::change::FoundVolume;
 use super::table::{CopyId, CopyStatus, VolumeCopy};
 use crate::model::name::NodeName;
 use crate::model::time::Timestamp;
-use crate::model::volumes::stamp::{DataStamp, StampOrder, StampRecord};
+use crate::model::volumes::stamp::{
+    DataStamp, FoundStamp, StampAction, StampOrder, StampRecord, is_whole,
+};
 use crate::model::volumes::volume::VolumeId;
 use crate::state::format::Rule;
 use crate::state::{ApplyContext, State};
 
 impl VolumeCopy {
+    /// What its node has listed in place of its data.
+    pub fn stamp_mismatch(&self) -> Option<&FoundStamp> {
+        self.stamp.as_ref()?.mismatch()
+    }
+
     /// The times of its stamp and of the record, if it is behind that.
     pub fn stamp_gap(&self) -> Option<(Timestamp, Timestamp)> {
-        self.stamp.as_ref()?.gap()
+        Some((self.stamp_mismatch()?.stamp()?.at, self.stamp.as_ref()?.stamp().at))
     }
 
     /// When it got the last stamp that is recorded.
     pub fn stamped_at(&self) -> Option<Timestamp> {
-        Some(self.stamp.as_ref()?.expected()?.at)
+        Some(self.stamp.as_ref()?.written_stamp()?.at)
     }
 
-    /// The stamp with which its agent compares it before a start.
-    pub(super) fn expected_stamp(&self) -> Option<Box<DataStamp>> {
-        if self.is_disposable {
-            return None;
-        }
-        self.stamp.as_ref()?.expected().cloned().map(Box::new)
+    /// The record with which its agent compares it before a start or a move.
+    pub fn stamp_record(&self) -> Option<&StampRecord> {
+        if self.is_disposable { None } else { self.stamp.as_deref() }
     }
 
-    /// Follows what a listing has read, before the copy's status is decided.
-    pub(super) fn record_stamp(&mut self, listed: &FoundVolume) {
-        let Some(record) = self.stamp.as_deref_mut() else { return };
-        if self.is_disposable {
+    /// The last stamp that it is known to have had.
+    pub fn expected_stamp(&self) -> Option<Box<DataStamp>> {
+        self.stamp_record()?.written_stamp().cloned().map(Box::new)
+    }
+
+    /// Whether what its node has just found lacks its writes. The record may be minutes older.
+    pub fn is_lacking_in(&self, found: Option<&FoundStamp>) -> bool {
+        self.has_data() && found.is_some_and(|found| !is_whole(self.stamp.as_deref(), found))
+    }
+
+    fn has_data(&self) -> bool {
+        self.status != CopyStatus::New && !self.is_disposable
+    }
+
+    /// Follows what a listing has read, before the copy's status is decided. A copy that has no
+    /// record gets the `first`.
+    pub(super) fn record_stamp(&mut self, listed: &FoundVolume, first: Option<StampRecord>) {
+        if !self.has_data() {
             self.stamp = None;
-        } else if self.identity.differs_from(&listed.identity) {
-            // Another volume in its place says nothing of this one, and one reset has to accept it.
-            if let StampRecord::Behind { stamp, .. } = record {
-                *record = StampRecord::Written(stamp.clone());
+            return;
+        }
+        self.stamp = self.stamp.take().or(first.map(Box::new));
+        let Some(record) = self.stamp.as_deref_mut() else { return };
+        if self.identity.differs_from(&listed.identity) {
+            // One reset has to accept the other volume.
+            record.forget_mismatch();
+        } else if let Some(found) = &listed.stamp {
+            record.observe(found);
+            if record.written_stamp().is_some() {
+                self.mark = None;
             }
-        } else if let Some(reading) = &listed.stamp
-            && reading.branch == record.stamp().branch
-            && let Some(found) = &reading.found
-        {
-            *record = record.after(found);
         }
     }
 }
@@ -62,65 +82,85 @@ impl State {
             .on(node)
             .flat_map(|(id, volume)| volume.on(node).map(move |(copy, known)| (id, copy, known)));
         let each = copies.filter_map(|(id, copy, known)| {
-            let record = known.stamp.as_deref()?;
-            if known.identity.0.is_empty()
+            if !self.has(Rule::DataStamps)
+                || !known.has_data()
                 || self.volumes.is_being_changed(node, &id.copy(copy.number))
             {
                 return None;
             }
-            let is_written = self.allocs_on(node).any(|alloc| {
-                alloc.grant_of(id).is_some_and(|it| it.writes && it.number == copy.number)
-                    && alloc.began_at.is_some()
-                    && (!alloc.ended() || alloc.changed_at >= record.stamp().at)
+            // Without an identity, nothing shows that the volume is the one of the record.
+            let record = if known.identity.0.is_empty() { None } else { known.stamp_record() };
+            let action = record.map_or(StampAction::Read, |record| {
+                let is_written = self.allocs_on(node).any(|alloc| {
+                    alloc.grant_of(id).is_some_and(|it| it.writes && it.number == copy.number)
+                        && alloc.began_at.is_some()
+                        && (!alloc.ended() || alloc.changed_at >= record.stamp().at)
+                });
+                StampAction::Follow { record: record.clone(), rise: is_written.then_some(now) }
             });
             Some(StampOrder {
                 id: id.clone(),
                 number: copy.number,
-                branch: record.stamp().branch,
-                action: record.action(is_written, now),
+                action,
                 identity: known.identity.clone(),
                 mark: self.expected_mark(node, known),
             })
         });
-        each.collect()
+        // Servers that have gone back in time may not know that an outdated copy was used again.
+        let left = self.volumes.inactive_on(node).filter(|(_, known)| known.stamp.is_some());
+        let left = left.map(|(named, known)| {
+            let (id, number) = VolumeId::of_copy(&named.name, named.is_process);
+            let identity = known.identity.clone();
+            StampOrder { id, number, action: StampAction::Read, identity, mark: None }
+        });
+        each.chain(left).collect()
     }
 }
 
 impl ApplyContext<'_> {
-    /// Lets a copy get the first stamp of a new branch: its files are new, or an operator has
-    /// accepted them.
-    pub(in crate::volumes) fn begin_branch(&mut self, id: &VolumeId, copy: &CopyId) {
-        if !self.state.has(Rule::DataStamps) {
-            return;
-        }
-        let now = self.stamp.at;
-        // Reverted servers use an index again, but at another time.
-        let branch = xxh3_64(&[self.stamp.index.to_le_bytes(), now.0.to_le_bytes()].concat());
-        let Some(known) = self.state.volumes.copy_mut(id, copy) else { return };
-        known.stamp = Some(Box::new(match &known.stamp {
-            Some(record) => record.restarted(branch, now),
-            None => StampRecord::Due(DataStamp::begin(None, branch, now)),
-        }));
+    /// Reverted servers use an index again, but at another time.
+    fn new_branch(&self) -> Option<u64> {
+        let bytes = [self.stamp.index.to_le_bytes(), self.stamp.at.0.to_le_bytes()].concat();
+        self.state.has(Rule::DataStamps).then(|| xxh3_64(&bytes))
     }
 
-    /// Begins a branch for a listed copy that has no stamp, and is the right one by its other checks.
-    pub(super) fn stamp_unstamped(&mut self, id: &CopyId, listed: &FoundVolume) {
-        let known = self.state.volumes.get(&listed.id).and_then(|volume| volume.copies.get(id));
-        let Some(known) = known.filter(|it| it.status == CopyStatus::Present && !it.is_disposable)
-        else {
-            return;
-        };
-        let has_none = match known.stamp.as_deref() {
-            None => true,
-            Some(StampRecord::Written(stamp)) => listed
-                .stamp
-                .as_ref()
-                .is_some_and(|it| it.branch == stamp.branch && it.found.is_none()),
-            Some(StampRecord::Due(_) | StampRecord::Behind { .. }) => false,
-        };
-        if has_none {
-            self.begin_branch(&listed.id, id);
+    /// The record for a listed copy that has none.
+    pub(super) fn first_stamp(&self) -> Option<StampRecord> {
+        Some(StampRecord::first(self.new_branch()?, self.stamp.at))
+    }
+
+    /// Begins a branch for the files of a copy, which continue `parent`: they are new, or an operator
+    /// has accepted them. Its stamp only takes the place of the one that was `found` on them.
+    pub(in crate::volumes) fn begin_branch(
+        &mut self,
+        id: &VolumeId,
+        copy: &CopyId,
+        parent: Option<&DataStamp>,
+        found: Option<&DataStamp>,
+    ) {
+        let now = self.stamp.at;
+        if let Some(branch) = self.new_branch()
+            && let Some(known) = self.state.volumes.copy_mut(id, copy)
+        {
+            known.stamp = Some(StampRecord::branched(parent, found, branch, now).into());
         }
+    }
+
+    /// Follows a reset of a copy that lacks writes, with the files that are there.
+    pub(super) fn accept_files(&mut self, id: &VolumeId, copy: &CopyId) {
+        let index = self.stamp.index;
+        let Some(known) = self.state.volumes.copy_mut(id, copy) else { return };
+        let mismatch = known.stamp_mismatch().cloned();
+        let found = mismatch.as_ref().and_then(FoundStamp::stamp);
+        if mismatch.is_some() && found.is_none() {
+            // The files may be any, so their snapshots must not displace those of the former data.
+            known.backup = None;
+            known.own_series =
+                Some(format!("{}-{index:x}", known.identity.id().unwrap_or("reset")));
+        }
+        known.mark = None;
+        known.status = CopyStatus::Present;
+        self.begin_branch(id, copy, found, found);
     }
 
     /// Gives a copy a number for a move, or for its return after one, that is above all earlier ones.

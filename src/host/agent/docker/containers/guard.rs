@@ -205,7 +205,7 @@ async fn start_from_binary(
     let cleanup = CleanupActions { image: Some(record.to_owned()), ..CleanupActions::default() };
     let container = TemporaryContainer::new(container_name(record), cleanup);
     container.create(engine, owner, body).await?;
-    let archive = binary_archive().await.map_err(failed)?;
+    let archive = binary_archive(COMMAND).await.map_err(failed)?;
     let chunks =
         bollard::body_try_stream(ReaderStream::with_capacity(archive, SESSION_CHUNK_BYTES));
     let options = UploadToContainerOptionsBuilder::new().path("/").build();
@@ -214,13 +214,15 @@ async fn start_from_binary(
     Ok(ContainerGuard { process, container: Some(container) })
 }
 
-/// A tar archive with this binary, named as the guard's command.
+/// A tar archive with this binary under a name.
 #[expect(clippy::disallowed_types, reason = "the simulation has its own runtimes")]
-async fn binary_archive() -> io::Result<impl AsyncRead + Send + 'static> {
+pub(in crate::docker) async fn binary_archive(
+    name: &'static str,
+) -> io::Result<impl AsyncRead + Send + 'static> {
     let file = tokio::fs::File::open("/proc/self/exe").await?;
     let size = file.metadata().await?.len();
     let mut header = tar::Header::new_ustar();
-    header.set_path(COMMAND)?;
+    header.set_path(name)?;
     header.set_entry_type(tar::EntryType::Regular);
     header.set_mode(0o755);
     header.set_size(size);

@@ -44,7 +44,7 @@ pub(crate) async fn prepare(
             continue;
         }
         // Another task may create it, and change its owner, between a check and its upload.
-        let _lock = locks::exclusive(LockKey::Probe(volume.to_owned())).await;
+        let _lock = locks::exclusive(LockKey::Directories(volume.to_owned())).await;
         let name = format!("orch-directory-{:016x}", crate::clock::random());
         let container = TemporaryContainer::new(name, CleanupActions::default());
         container.create(engine, &order.owner, whole_volume(volume, image)).await?;

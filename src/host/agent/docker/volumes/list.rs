@@ -1,7 +1,6 @@
 //! Lists volumes with their labels, sizes and use. The server decides whose they are.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +9,6 @@ use futures::future::{BoxFuture, Shared};
 use serde_json::Value;
 use tokio::sync::Mutex;
 
-use super::mount_table::PROBE_PREFIX;
 use super::store::{kept_creation_time, staged_of};
 use crate::agent::docker::client::Client as Engine;
 use crate::agent::docker::engine::{Docker, LABEL_CLUSTER, LABEL_JOB, LABEL_NODE};
@@ -18,7 +16,7 @@ use crate::agent::docker::owners::{LABEL_CREATOR, LABEL_IDENTITY, LABEL_PROJECT}
 use crate::agent::docker::volumes::anonymous::{LABEL_REPLICA, LABEL_TARGET, is_generated};
 use crate::agent::tasks::launch_spec::TaskOwner;
 use crate::agent::tasks::runtime::RuntimeError;
-use crate::agent::volumes::check::{DirectoryRecords, MountOwner};
+use crate::agent::volumes::check::DirectoryRecords;
 use crate::env::Offload;
 use crate::limits::NODE_VOLUMES_MAX;
 use crate::model::volumes::volume::VolumeIdentity;
@@ -26,8 +24,6 @@ use crate::rpc::v1::EngineVolume;
 
 /// How long a listing waits for sizes. The measurement continues for the next listing.
 const SIZES_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a listing of all volumes waits for the directory of one.
-const DIRECTORY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Older engines refuse a measurement during that of another client.
 const SIZES_ATTEMPTS: u32 = 10;
 const RETRY_DELAY: Duration = Duration::from_millis(200);
@@ -108,12 +104,7 @@ async fn mounted_names(
     let mut mounted = BTreeSet::new();
     for some in volumes.chunks(NAMES_PER_FILTER) {
         let names = some.iter().map(|volume| volume.name.clone()).collect();
-        let mut running =
-            engine.list_whole_rows(false, false, &[("volume".to_owned(), names)]).await?;
-        running.retain(|row| {
-            let name = row["Names"][0].as_str().unwrap_or_default();
-            !name.trim_start_matches('/').starts_with(PROBE_PREFIX)
-        });
+        let running = engine.list_whole_rows(false, false, &[("volume".to_owned(), names)]).await?;
         let mounts = running.iter().flat_map(|container| items(&container["Mounts"]));
         mounted.extend(mounts.filter_map(|mount| mount["Name"].as_str()).map(str::to_owned));
     }
@@ -139,7 +130,6 @@ impl Docker {
         let is_dated = !found.is_empty() && has_creation_times(engine).await?;
         let pending = self.pending_restores().await?;
         let mut volumes = Vec::new();
-        let mut directories = BTreeMap::new();
         for one in found {
             let mut one = self.anonymous.with_labels(one).await;
             if let Some(created) = kept_creation_time(&one).await {
@@ -151,9 +141,6 @@ impl Docker {
                 continue;
             }
             volume.staged = staged_of(&one).await?;
-            if let Some(path) = one["Mountpoint"].as_str() {
-                directories.insert(volume.name.clone(), PathBuf::from(path));
-            }
             volumes.push(volume);
         }
         if volumes.len() > NODE_VOLUMES_MAX {
@@ -166,42 +153,16 @@ impl Docker {
         }
         let mounted = mounted_names(engine, &volumes).await?;
         let sizes = if with_sizes { sizes(engine).await } else { Sizes::default() };
+        let records = DirectoryRecords::new(&self.settings.data_dir, Offload::Threads);
         for volume in &mut volumes {
             volume.mounted = mounted.contains(&volume.name);
             volume.size = sizes.get(&volume.name).copied();
-            if !volume.has_driver
-                && volume.job.is_empty()
-                && let Some(directory) = directories.remove(&volume.name)
-            {
-                self.identify(volume, directory, !name.is_empty()).await?;
+            if !volume.has_driver && volume.job.is_empty() {
+                let identified = records.identify(volume).await;
+                identified.map_err(|error| RuntimeError::Failed(error.to_string()))?;
             }
         }
         Ok(volumes)
-    }
-
-    /// Gives a named volume the identity of its directory. `is_requested`: it is listed by its name.
-    async fn identify(
-        &self,
-        volume: &mut EngineVolume,
-        directory: PathBuf,
-        is_requested: bool,
-    ) -> Result<(), RuntimeError> {
-        let records = DirectoryRecords::new(&self.settings.data_dir, Offload::Threads);
-        // Volumes of other programs need no record. Those of early releases have no labels.
-        let may_record = is_requested || volume.cluster_id != 0 || volume.mounted;
-        // What a container mounts does not reach the host.
-        let identify = records.identify(volume, directory, may_record, |_| MountOwner::Operator);
-        let identified = if is_requested {
-            Ok(identify.await)
-        } else {
-            tokio::time::timeout(DIRECTORY_TIMEOUT, identify).await
-        };
-        let Ok(identified) = identified else {
-            // A file system that does not answer must not hide the other volumes.
-            volume.identity = VolumeIdentity::default().0;
-            return Ok(());
-        };
-        identified.map_err(|error| RuntimeError::Failed(error.to_string()))
     }
 }
 
@@ -230,15 +191,7 @@ fn describe(volume: &Value, owner: &TaskOwner, is_dated: bool) -> Option<EngineV
         replica: label(LABEL_REPLICA).parse().ok(),
         target: label(LABEL_TARGET),
         has_driver: has_driver(volume),
-        mounted: false,
-        size: None,
-        handover: None,
-        staged: Vec::new(),
-        emptied_from: String::new(),
-        replaced_path: String::new(),
-        unchecked: false,
-        marks: None,
-        stamp: Default::default(),
+        ..EngineVolume::default()
     })
 }
 

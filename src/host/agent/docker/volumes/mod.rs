@@ -6,18 +6,17 @@
 //!
 //! Start at [`VolumeOperation`].
 //!
-//! The folder also has `anonymous`, `directories`, `subpaths` and `writers`.
+//! The folder also has `anonymous`, `directories`, `helper`, `subpaths` and `writers`.
 
 pub(crate) mod anonymous;
 pub(crate) mod directories;
 mod expected;
+pub mod helper;
 mod list;
-mod mount_table;
 mod mounts;
 mod operation;
 mod pause;
 mod pending;
-mod probe;
 mod restore;
 mod save;
 mod store;

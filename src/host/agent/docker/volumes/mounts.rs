@@ -6,8 +6,8 @@ use std::path::Path;
 
 use serde_json::Value;
 
+use super::helper::first_mount_in;
 use super::list::{has_driver, items};
-use super::mount_table::first_mount_in;
 use crate::agent::docker::client::Client as Engine;
 use crate::agent::docker::volumes::anonymous::{LABEL_TARGET, is_generated};
 use crate::agent::tasks::runtime::RuntimeError;

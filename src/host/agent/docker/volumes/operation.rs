@@ -8,7 +8,6 @@ use serde_json::Value;
 use tokio::sync::OwnedRwLockWriteGuard;
 
 use super::list::has_driver;
-use super::mount_table::PROBE_PREFIX;
 use crate::agent::docker::client::Client as Engine;
 use crate::agent::docker::containers::temporary::{CleanupActions, TemporaryContainer, name_of};
 use crate::agent::docker::engine::{Docker, LABEL_JOB};
@@ -79,20 +78,17 @@ impl VolumeOperation {
         if let Some(job) = volume["Labels"][LABEL_JOB].as_str() {
             guards.push(locks::exclusive(LockKey::Job(job.to_owned())).await);
         }
-        guards.push(locks::exclusive(LockKey::Probe(self.name.clone())).await);
+        guards.push(locks::exclusive(LockKey::Directories(self.name.clone())).await);
         Ok(guards)
     }
 
-    /// The containers that mount it; with `all`, also stopped ones. That of a probe does not count,
-    /// since [`Self::lock`] waits for its end.
+    /// The containers that mount it; with `all`, also stopped ones.
     pub(super) async fn containers(
         &self,
         all: bool,
     ) -> Result<Vec<ContainerSummary>, RuntimeError> {
         let filters = [("volume".to_owned(), vec![self.name.clone()])];
-        let mut containers = self.engine().list(all, false, &filters).await?;
-        containers.retain(|one| !name_of(one).starts_with(PROBE_PREFIX));
-        Ok(containers)
+        self.engine().list(all, false, &filters).await
     }
 
     /// Whether a running container mounts it.

@@ -16,11 +16,12 @@ use crate::agent::docker::engine::{Docker, LABEL_CLUSTER, LABEL_NODE, error};
 use crate::agent::docker::owners::{LABEL_CREATOR, LABEL_IDENTITY};
 use crate::agent::tasks::launch_spec::TaskOwner;
 use crate::agent::tasks::runtime::{RuntimeError, RuntimeFuture};
-use crate::agent::volumes::check::is_reachable;
 use crate::agent::volumes::staging::{staged_copies, wait_for_exchange};
+use crate::agent::volumes::stamps::StampRequest;
 use crate::agent::volumes::store::{
     VolumeDirectory, VolumeStore, blocking, check_removable, no_access,
 };
+use crate::model::volumes::stamp::FoundStamp;
 use crate::model::volumes::volume::VolumeIdentity;
 use crate::rpc::v1::{StagedCopy, TransferRequest};
 
@@ -123,9 +124,8 @@ impl VolumeStore for Docker {
             let found = self.engine.get(&format!("/volumes/{name}")).await?;
             let found = self.anonymous.with_labels(found).await;
             let path = PathBuf::from(found["Mountpoint"].as_str().unwrap_or_default());
-            let scanned = path.clone();
-            // Without a scan, its identity does not show that its disks are mounted.
-            if !has_driver(&found) && !blocking(move || Ok(is_reachable(&scanned))).await? {
+            let parent = path.with_file_name("");
+            if !has_driver(&found) && !blocking(move || Ok(parent.is_dir())).await? {
                 return Err(no_access(&format!("its agent can't reach {}", path.display())));
             }
             Ok(VolumeDirectory { path, labels: found["Labels"].to_string() })
@@ -158,13 +158,8 @@ impl VolumeStore for Docker {
         })
     }
 
-    fn probe_volume<'a>(
-        &'a self,
-        owner: &'a TaskOwner,
-        name: &'a str,
-        image: Option<&'a str>,
-    ) -> RuntimeFuture<'a, ()> {
-        Box::pin(self.probe_unreachable(owner, name, image))
+    fn stamp(&self, request: StampRequest) -> RuntimeFuture<'_, Option<FoundStamp>> {
+        Box::pin(self.stamp_volume(request))
     }
 
     fn keep_identity<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, ()> {

@@ -448,6 +448,8 @@ pub(super) fn missing_volumes(input: &RuleInput) -> Vec<Condition> {
         })?;
         let remedy = if matches!(wait, VolumeWait::Unconfirmed) {
             "Start the agents that the cluster has forgotten, then run orch volume confirm"
+        } else if matches!(wait, VolumeWait::RolledBack { saved_at: Some(_), .. }) {
+            "Bring back the newer disk, or continue with the last backup: orch volume recover"
         } else if matches!(wait, VolumeWait::RolledBack { .. }) {
             "Bring back the newer data directory of the agent, or reset the volume to continue with \
              the files that are there"

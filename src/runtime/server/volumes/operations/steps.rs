@@ -18,7 +18,7 @@ use crate::state::volumes::{
     OperationSource, OperationStep, OperationVolume, OperationVolumeStatus,
 };
 use crate::volumes::inspection::id_of;
-use crate::volumes::listings::{found_volume, newest_mark, request_listing};
+use crate::volumes::listings::{found_volume, newest_mark, request_listing, stamp_of};
 use crate::volumes::transfer::{TransferSession, request};
 use crate::{
     AgentCall, AgentCallError, OperationError, SessionChannels, SessionError, SessionOpener,
@@ -118,7 +118,7 @@ impl VolumeSteps<'_> {
         let node = self.node();
         let volume = &self.part().volume;
         let mut asked = self.request(VolumeAction::List);
-        // Any listing may be the one that is recorded, so each has a mark of the current contents.
+        // Any listing may be the one that is recorded, so each has a stamp of the current contents.
         if !self.is_removal() && self.part().anonymous.is_none() {
             asked.changed.push(volume.name.clone());
         }
@@ -168,7 +168,8 @@ impl VolumeSteps<'_> {
     ) -> Result<(), OperationError> {
         result.found = finding.listed.map(|one| {
             let mark = newest_mark(&one).map(ListedMark::Newest);
-            FoundVolume { mark, ..found_volume(one, self.one.order.project.clone()) }
+            let stamp = stamp_of(&self.attempt.state(), &one);
+            FoundVolume { mark, stamp, ..found_volume(one, self.one.order.project.clone()) }
         });
         let step = OperationStep::Written(self.place, Box::new(result));
         self.attempt.conclude(step.of(self.one).into()).await

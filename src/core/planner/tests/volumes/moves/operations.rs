@@ -21,6 +21,7 @@ fn snapshot() -> Option<OperationSource> {
             project: Default::default(),
             name: "data".into(),
             series: "1".into(),
+            stamp: None,
         },
         allow_damaged: false,
     })))
