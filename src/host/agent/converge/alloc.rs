@@ -156,6 +156,10 @@ impl Alloc {
         self.is_batch() || self.assignment.spec.disconnect.stop_after.is_some()
     }
 
+    pub(super) fn writes_stamped_copy(&self) -> bool {
+        self.assignment.grant.volumes.iter().any(|grant| grant.writes && grant.stamp.is_some())
+    }
+
     /// Whether it has reported an image, and waits for the cluster's choice.
     pub(super) fn awaits_image(&self) -> bool {
         self.assignment.grant.images.iter().any(|(name, choice)| {

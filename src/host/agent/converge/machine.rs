@@ -23,6 +23,8 @@ use crate::model::volumes::writers::CopyDirectory;
 /// recorded assignments may be outdated. Long enough to try another server if the first does not
 /// answer.
 const START_HOLD_TIMEOUT: Millis = Millis::from_secs(15);
+/// How much longer a writer waits, since only a server knows whether its whole host was reverted.
+const WRITER_HOLD_EXTENSION: Millis = Millis::from_secs(45);
 
 /// The state machine.
 #[derive(Debug)]
@@ -199,6 +201,7 @@ impl AllocReconciler {
             _ if alloc.awaits_image() || self.recovery.holds(alloc) => Timestamp(u64::MAX),
             true => Timestamp(0),
             false if alloc.needs_confirmation() => Timestamp(u64::MAX),
+            false if alloc.writes_stamped_copy() => self.held_until + WRITER_HOLD_EXTENSION,
             false => self.held_until,
         };
         alloc.startup.waits_for.as_ref().map_or(for_leader, |(_, until)| for_leader.max(*until))

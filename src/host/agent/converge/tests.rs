@@ -404,21 +404,6 @@ fn restarts(report: &AllocReport) -> u32 {
 }
 
 #[test]
-fn a_service_that_ends_well_is_started_again_but_a_batch_job_is_complete() {
-    let mut bench = synced();
-    let batch = assignment(2, 1, JobKind::once(None), &["first", "second"]);
-    bench.order(vec![service(1, 1), batch], Vec::new());
-    bench.settle();
-    bench.die(key(1, "web"), exit(0));
-    assert!(bench.runs(&key(1, "web")));
-    bench.die(key(2, "first"), exit(0));
-    assert_eq!(bench.report(2).status, AllocStatus::Running);
-    bench.die(key(2, "second"), exit(0));
-    assert_eq!(bench.report(2).status, AllocStatus::Complete);
-    assert_eq!(restarts(bench.report(2)), 0);
-}
-
-#[test]
 fn what_cannot_be_started_fails_with_the_reason_after_its_attempts() {
     let mut bench = synced();
     bench.world.refuses = Some(RuntimeError::Failed("No such image: nginx:none".to_owned()));

@@ -81,3 +81,18 @@ fn the_limit_holds_for_failed_ones_too() {
     bench.settle();
     assert_eq!(kept(&bench), (3..=max + 2).collect::<Vec<_>>());
 }
+
+#[test]
+fn a_service_that_ends_well_is_started_again_but_a_batch_job_is_complete() {
+    let mut bench = synced();
+    let batch = assignment(2, 1, JobKind::once(None), &["first", "second"]);
+    bench.order(vec![service(1, 1), batch], Vec::new());
+    bench.settle();
+    bench.die(key(1, "web"), exit(0));
+    assert!(bench.runs(&key(1, "web")));
+    bench.die(key(2, "first"), exit(0));
+    assert_eq!(bench.report(2).status, AllocStatus::Running);
+    bench.die(key(2, "second"), exit(0));
+    assert_eq!(bench.report(2).status, AllocStatus::Complete);
+    assert_eq!(restarts(bench.report(2)), 0);
+}

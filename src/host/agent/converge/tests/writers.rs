@@ -3,6 +3,7 @@
 use super::*;
 use crate::agent::volumes::writer_probe::CopyContents;
 use crate::jobfile::{Format, read};
+use crate::model::volumes::stamp::StampRecord;
 use crate::model::volumes::volume::{VolumeGrant, VolumeId};
 use crate::model::volumes::writers::{CopyDirectory, DatabaseKind};
 
@@ -432,4 +433,21 @@ fn two_that_run_the_same_program_on_a_database_do_so_until_one_restarts() {
     bench.order(vec![allowed], Vec::new());
     bench.settle();
     assert_eq!(running(&bench), [1, 2]);
+}
+
+#[test]
+fn a_writer_waits_a_minute_for_a_leader_after_a_reboot() {
+    let mut order = on_used_copy(db(1));
+    order.grant.volumes[0].stamp = Some(StampRecord::first(1, Timestamp(1)).into());
+    let mut bench = synced();
+    bench.world.disk = ScannedDisk(Some(POSTGRES));
+    bench.order(vec![order], Vec::new());
+    bench.settle();
+    bench.world.tasks.values_mut().for_each(|(_, end)| *end = Some(exit(137)));
+    bench.restart();
+    bench.list();
+    bench.pass(59_000);
+    assert!(!bench.runs(&key(1, "web")));
+    bench.pass(2000);
+    assert!(bench.runs(&key(1, "web")));
 }
