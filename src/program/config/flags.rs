@@ -315,8 +315,8 @@ pub struct NodeFlags {
     /// Socket of the Docker engine [default: that of DOCKER_HOST, or /var/run/docker.sock]
     #[arg(long, env = "ORCH_DOCKER_SOCKET", value_name = "PATH")]
     pub docker_socket: Option<String>,
-    /// Declare that no volume of the engine has a separate disk, so that jobs start even if its
-    /// mounts can't be read
+    /// Declare that no volume of the engine has a separate disk, so that an agent without root
+    /// reads no stamps
     #[arg(long, env = "ORCH_NO_VOLUME_DISKS", num_args = 0..=1, default_missing_value = "true",
           default_value = "false", require_equals = true, value_name = "BOOL")]
     pub no_volume_disks: bool,

@@ -29,6 +29,7 @@ use crate::model::deployments::deployment::DeploymentId;
 use crate::model::name::{JobId, JobName};
 use crate::model::reason::Reason;
 use crate::query::access::values::redactor_for;
+use crate::query::admission::check_writers;
 use crate::query::deployments::{deployment, release};
 use crate::query::images::pushed::outdated_warning;
 use crate::query::volumes::submission::of_redeployment;
@@ -283,6 +284,7 @@ pub(super) async fn restart_job(
     }
     if let Some(known) = state.job(&job) {
         check_restart_images(&context, &state, known).await?;
+        check_writers(&state, std::slice::from_ref(&**known.spec()), &Default::default())?;
     }
     let warnings = state.job(&job).map(|known| of_redeployment(&state, known.spec()));
     let command = Command::RestartJob { job: job.clone() };

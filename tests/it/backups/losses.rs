@@ -38,7 +38,7 @@ fn the_last_full_snapshot_stays_until_the_loss_is_accepted_or_repaired() {
     site.run(&format!("orch backup rm b --snapshot {full} -y")).code(4).says(&["--accept-loss"]);
     site.run("orch backup run b --accept-loss wal").code(4).says(&["no loss"]);
 
-    let losses = run("cp -a copy/. $V/data; orch backup run b --accept-loss rows");
+    let losses = run("cp -a copy/* $V/data; orch backup run b --accept-loss rows");
     assert_eq!(losses, serde_json::json!([]));
     assert!(!site.snapshots().iter().any(|id| id == full));
 

@@ -122,7 +122,7 @@ fn a_clone_of_an_agent_waits_until_its_original_has_stopped() {
         });
         assert!(cluster.log("copy").contains("stops its tasks: this host is a clone of node n1"));
         for command in [&["status"][..], &["node", "status", "n1"]] {
-            wait_for_text(&cluster, "s1", command, "a clone of node n1 connects from 127.");
+            wait_for_text(&cluster, "s1", command, "a clone of node n1 connects from");
         }
         assert!(!cluster.log("n1").contains("replaced by a newer connection"));
         cluster.orch(&["stop", "web"]).ok();

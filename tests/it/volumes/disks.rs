@@ -63,7 +63,9 @@ fn relay(mut agent: UnixStream, fault: &RelayFault) -> io::Result<()> {
     while let Ok(length @ 1..) = agent.read(&mut buffer) {
         let text = String::from_utf8_lossy(&buffer[..length]);
         let is_refused = matches!(fault, RelayFault::RefuseHelpers)
-            && text.contains("create?name=orch-volume-helper");
+            && ["repo=", "create?name="]
+                .iter()
+                .any(|request| text.contains(&format!("{request}orch-volume-helper")));
         if is_refused {
             agent.write_all(
                 b"HTTP/1.1 403 Forbidden\r\nConnection: close\r\nContent-Length: 6\r\n\r\ndenied",
@@ -175,6 +177,18 @@ fn a_process_waits_for_the_disk_to_which_its_files_were_moved() {
     shell.wait("orch status db | grep 'may be outdated: orch volume reset data --node n1'");
     shell.run("orch volume reset data").ok();
     has_starts(5);
+
+    // Other nodes may have the same share, so it gets no stamp, and only has to be mounted.
+    shell.run(&format!("orch stop db --wait; mount -t tmpfs files:/db {volume}")).ok();
+    let share = BindMount(volume.clone());
+    shell.run("orch restart db --detach").ok();
+    shell.wait("orch volume reset data");
+    has_starts(1);
+    shell.run(&format!("orch restart db; orch stop db --wait; ! {STAMPED}")).ok();
+    drop(share);
+    shell.run("orch restart db --detach").ok();
+    shell.wait("orch volume status data | grep 'n1: replaced'");
+    has_starts(5);
     shell.run("orch stop db --purge --wait").ok();
     drop(plain);
     drop(disk);
@@ -206,8 +220,30 @@ fn a_disk_that_is_mounted_while_a_process_runs_is_recorded() {
     shell.wait("orch volume status data 2>&1 | grep 'disk of subdirectory sub of volume data'");
     shell.wait("[ $(orch volume status data 2>&1 | grep -o 'volume reset' | wc -l) = 1 ]");
     has_starts(1);
-    let _disk = mount("sub");
+    let disk = mount("sub");
     has_starts(2);
+
+    // Disks have the same stamp, but each at its own path.
+    let wal = mount("wal");
+    shell.run("orch stop db --wait").ok();
+    drop([disk, wal]);
+    let swapped = [["sub", "wal"], ["wal", "sub"]]
+        .map(|[from, to]| BindMount::new(&shell, from, &format!("{volume}/{to}")));
+    shell.run("orch restart db --detach").ok();
+    shell.wait("orch volume status data 2>&1 | grep 'disk of subdirectory sub of volume data'");
+    drop(swapped);
+    let _wal = mount("wal");
+    let disk = mount("sub");
+    has_starts(3);
+
+    // A process would write to the directory below the mount point.
+    shell.wait("orch volume status data | grep 'n1: present'");
+    drop(disk);
+    cluster.stop("n1");
+    cluster.start_member("n1");
+    shell.wait("orch status db | grep 'volume data on n1 is not the one with its data'");
+    let _disk = mount("sub");
+    has_starts(4);
 
     // What a program mounts for its own run is no disk.
     shell.run(&format!("mkdir {volume}/own; mount -t tmpfs none {volume}/own")).ok();
@@ -215,7 +251,7 @@ fn a_disk_that_is_mounted_while_a_process_runs_is_recorded() {
     shell.run("orch stop db --wait").ok();
     drop(own);
     shell.run("orch restart db --detach").ok();
-    has_starts(3);
+    has_starts(5);
     shell.run("orch stop db --purge --wait").ok();
 }
 
@@ -278,7 +314,7 @@ fn a_job_waits_on_an_older_copy_of_its_agents_data_directory() {
         // A node that returns before it is lost is only listed again at a start, or minutes later.
         if change != moves {
             // A backup must not save the older files meanwhile.
-            shell.wait("orch backup run b 2>&1 | grep 'data on n1: missing or replaced'");
+            shell.wait("orch backup run b 2>&1 | grep 'data on n1: not saved'");
             let snapshots = shell.run("orch backup ls b -o json").ok().json();
             assert_eq!(snapshots.as_array().unwrap().len(), 1, "{snapshots}");
         }

@@ -91,6 +91,12 @@ fn later_commands() -> Vec<Command> {
         super::access::end_session("ci", 1),
         super::job_releases::return_to(1),
         Command::ResumeServices,
+        MoveChange::Step {
+            id: 1,
+            epoch: 1,
+            step: MoveStep::StampedSwitch(Default::default(), Vec::new()),
+        }
+        .into(),
     ]
 }
 

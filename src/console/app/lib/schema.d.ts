@@ -4292,7 +4292,7 @@ export interface components {
             /** @description The node's name, chosen by the operator. */
             name: string;
             probation_until?: components["schemas"]["Time"] | null;
-            /** @description The reason why the node is in its current state. Empty if the node is ready. */
+            /** @description The reason why the node is in its current state, and any clone of its host. */
             reason: string;
             /**
              * @description A stable, machine-readable code for the reason why the node is in its current state, if that
@@ -5382,7 +5382,7 @@ export interface components {
                 /** @description The node's name, chosen by the operator. */
                 name: string;
                 probation_until?: components["schemas"]["Time"] | null;
-                /** @description The reason why the node is in its current state. Empty if the node is ready. */
+                /** @description The reason why the node is in its current state, and any clone of its host. */
                 reason: string;
                 /**
                  * @description A stable, machine-readable code for the reason why the node is in its current state, if that

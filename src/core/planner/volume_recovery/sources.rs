@@ -11,6 +11,7 @@ use crate::model::backups::{
 use crate::model::name::NodeName;
 use crate::model::time::Timestamp;
 use crate::model::volumes::moves::InactiveStatus;
+use crate::model::volumes::stamp::DataStamp;
 use crate::model::volumes::volume::VolumeId;
 use crate::state::State;
 use crate::state::volumes::{CopyId, OperationSnapshot, OperationSource, VolumeCopy};
@@ -249,6 +250,12 @@ impl<'i> SourceSearch<'i> {
         Some(RecoveryObstacle::LaterCopy { id, at: snapshot.at, command })
     }
 
+    /// Whether files with a stamp have no writes that the missing copy has given up.
+    fn is_on_line(&self, one: &MissingVolume, stamp: &DataStamp) -> bool {
+        let record = self.record(one).and_then(VolumeCopy::recorded_stamp);
+        record.is_none_or(|record| !record.has_parted_from(stamp))
+    }
+
     fn offers(&self, one: &MissingVolume) -> Vec<RecoverySource<'i>> {
         let series = self.record(one).and_then(VolumeCopy::series);
         let mut all = self.snapshots(one, series);
@@ -265,9 +272,17 @@ impl<'i> SourceSearch<'i> {
                 && !*is_partial
                 && old.replica.is_none()
                 && CopyId::parse(named, node).0 == one.id
-                && (is_only || CopyId::parse(moved, to).1 == one.copy)
             {
-                copies.push((node.clone(), named.clone(), *since, &old.identity));
+                let stamp = old.stamp.as_ref().and_then(|record| record.written_stamp());
+                // The move of a copy that no replica had says nothing of the age of its files.
+                let at = match stamp {
+                    _ if CopyId::parse(moved, to).1 == one.copy => *since,
+                    _ if !is_only => continue,
+                    Some(stamp) if !self.is_on_line(one, stamp) => continue,
+                    Some(stamp) => stamp.at.min(*since),
+                    None => *since,
+                };
+                copies.push((node.clone(), named.clone(), at, &old.identity));
             }
         }
         for (copy, known) in volume.kept_copies() {

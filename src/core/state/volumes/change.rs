@@ -9,13 +9,13 @@ use super::handover::HandoverTarget;
 use super::history::{CopyEnd, CopyOriginKind};
 use super::stamps::marks::ListedMark;
 use super::table::{CopyId, CopyStatus, RecordOrigin, VolumeCopy};
-use super::{CopyChoice, MoveChange, OperationChange};
+use super::{CopyChoice, MoveChange, MoveStep, OperationChange};
 use crate::model::backups::CopyBackup;
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::nodes::node::NodeState;
 use crate::model::volumes::stamp::FoundStamp;
 use crate::model::volumes::volume::{VolumeEvent, VolumeId, VolumeIdentity};
-use crate::state::format::Rule;
+use crate::state::format::{FORMAT_MIN, Rule};
 use crate::state::machine::cost;
 use crate::state::machine::table::Change;
 use crate::state::{ApplyContext, Command, Event, Rejected, RejectedCode, Reply, State};
@@ -96,6 +96,15 @@ impl Change for VolumeChange {
             Self::Chosen(_) => "use_volume",
             Self::NodesConfirmed => "confirm_nodes",
             Self::Operation(_) => "volume_operation",
+        }
+    }
+
+    fn format(&self) -> u32 {
+        match self {
+            Self::Move(MoveChange::Step { step: MoveStep::StampedSwitch(..), .. }) => {
+                Rule::DataStamps.format()
+            }
+            _ => FORMAT_MIN,
         }
     }
 
@@ -352,10 +361,14 @@ impl ApplyContext<'_> {
         let is_first = copy.identity.0.is_empty();
         copy.twin_removed_at = None;
         copy.record_mark(agent_id, listed);
-        let had_gap = copy.stamp_gap().is_some();
+        // A container keeps its directory when a disk is unmounted, whereas a process finds another.
+        let is_wrong = |copy: &VolumeCopy| {
+            copy.stamp_mismatch().is_some_and(|it| it.stamp().is_some() || listed.id.is_process)
+        };
+        let was_wrong = is_wrong(copy);
         let is_unread = copy.stamp.as_ref().is_none_or(|record| record.is_first());
         copy.record_stamp(listed, first);
-        let has_gone_back = !had_gap && copy.stamp_gap().is_some();
+        let must_stop = !was_wrong && is_wrong(copy);
         if copy.is_replaced_by(&listed.identity) {
             copy.status = CopyStatus::Replaced;
         } else if before != CopyStatus::New || was_used {
@@ -374,7 +387,7 @@ impl ApplyContext<'_> {
             }
             _ => {}
         }
-        if has_gone_back {
+        if must_stop {
             // A reverted host may have started them before it reached a server.
             self.stop_holders(&listed.id, id);
         }

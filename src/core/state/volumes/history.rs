@@ -156,6 +156,9 @@ impl Volume {
             None => "last use unknown".to_owned(),
         });
         facts.extend(copy.origin.as_ref().map(ToString::to_string));
+        if copy.stamp.is_some() && copy.may_be_outdated() {
+            facts.push("its data has since gone to another node".to_owned());
+        }
         if let Some(since) = self.outdated_since(id) {
             facts.push(format!("outdated since {}", since.to_rfc3339()));
         } else if copy.outdated_at.is_some() && !self.is_assigned(id) {

@@ -19,8 +19,9 @@
 //!
 //! What always holds:
 //! - No task starts on a new copy of a volume in place of a known one: `state/volumes/binding`
-//!   chooses the node, and `agent/volumes/check` compares identities. An empty directory in place
-//!   of one with files has another identity. A restore keeps the records.
+//!   chooses the node, and `agent/volumes/check` compares its identity and its stamp with the
+//!   record. A stamp that is due goes only on the files that a move, a restore or a consent has
+//!   named (`model/volumes/stamp`). A restore keeps the records.
 //! - A volume that moves has one copy in its record at any time. The switch is one entry, and is
 //!   refused if a replica may have run since the last pass began (`state/volumes/moves`). It is
 //!   undone only if no task can have started on the new copies. A move back writes beside the

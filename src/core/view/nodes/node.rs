@@ -22,7 +22,7 @@ pub struct NodeRow {
     /// The node's state. `degraded` means that the node's host has a fault. `suspect` means that
     /// heartbeats from the node's agent are missing, but the node does not count as lost yet.
     pub state: NodeRowState,
-    /// The reason why the node is in its current state. Empty if the node is ready.
+    /// The reason why the node is in its current state, and any clone of its host.
     pub reason: String,
     /// A stable, machine-readable code for the reason why the node is in its current state, if that
     /// reason has a code.

@@ -125,9 +125,10 @@ impl VolumeTransfer<'_> {
         match self.presence().await? {
             VolumePresence::Absent => Err(refused("the volume is missing")),
             VolumePresence::Other => Err(refused("it was replaced by another of the same name")),
-            VolumePresence::Behind => Err(refused(
-                "its disk is not mounted, or was reverted; see: orch volume status NAME",
-            )),
+            VolumePresence::Behind => Err(refused(&format!(
+                "its disk is not mounted, or was reverted; see: orch volume status {}",
+                self.request.name
+            ))),
             VolumePresence::Mounted if must_be_unused => Err(refused(
                 "a container that is no replica still uses it; stop that, see: docker ps -f volume=NAME",
             )),

@@ -23,7 +23,7 @@ pub(crate) enum LockKey {
     Container(String),
     /// The stamp of a copy.
     Stamp(VolumeId),
-    /// The import of the image with the agent's program.
+    /// The import of the image through which stamps are read.
     StampImage,
 }
 

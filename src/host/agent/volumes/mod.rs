@@ -1,4 +1,4 @@
-//! The copies of volumes on this node, for all runtimes: their identities, writers, locks and pauses.
+//! The copies of volumes on this node, for all runtimes: their stamps, writers, locks and pauses.
 //!
 //! May use `host`.
 //!

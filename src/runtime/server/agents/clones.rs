@@ -55,8 +55,9 @@ impl ClonedRole {
 pub(crate) struct CloneSighting {
     pub(crate) role: ClonedRole,
     pub(crate) name: NodeName,
-    /// The source of its connection, since a clone reports the address in its settings.
-    pub(crate) from: IpAddr,
+    /// The source of its connection, since a clone reports the address in its settings. A server
+    /// with `insecure` does not know it.
+    pub(crate) from: Option<IpAddr>,
 }
 
 /// The clones that this server has refused lately, for the alert on them.
@@ -65,11 +66,11 @@ pub struct CloneSightings(Arc<Mutex<BTreeMap<CloneSighting, Instant>>>);
 
 impl CloneSightings {
     pub(crate) fn record(&self, role: ClonedRole, name: &NodeName, caller: Option<&GrpcCaller>) {
-        let Some(from) = caller.map(|caller| caller.from.ip().to_canonical()) else { return };
+        let from = caller.map(|caller| caller.from.ip().to_canonical());
         let mut all = self.0.lock();
         all.retain(|_, at| at.elapsed() < SIGHTING_LIFETIME);
         if all.insert(CloneSighting { role, name: name.clone(), from }, Instant::now()).is_none() {
-            tracing::warn!(%name, ?role, %from, "refused a clone");
+            tracing::warn!(%name, ?role, ?from, "refused a clone");
         }
     }
 

@@ -27,7 +27,7 @@ use crate::state::{Command, Request, State};
 
 const LOST_AFTER: Duration = Duration::from_millis(PROXY_LOST_MS);
 const INTERVAL: Duration = Duration::from_secs(1);
-/// A proxy gives up on a report after this time, so that none arrives later than that.
+/// A proxy gives up on a report after this time, so that none arrives later than that. Internal.
 const REPORT_DELAY_MAX: Duration = Duration::from_secs(5);
 
 type LatestReports = BTreeMap<NodeName, ReceivedReport>;

@@ -50,6 +50,14 @@ fn a_new_writer_needs_the_owner_in_its_submission_or_the_key() {
         assert_eq!(refusal(&cluster, &[of_pair], &[]), "");
     }
 
+    cluster.apply(Command::StopJob { job: "web".parse().unwrap(), purge: false });
+    assert_eq!(refusal(&cluster, &[&web], &[]), "");
+    cluster.apply(Command::StopJob { job: "worker".parse().unwrap(), purge: false });
+    cluster.now = cluster.now + Millis(1);
+    cluster.submit(&file("next", "", ""));
+    cluster.plan();
+    assert!(refusal(&cluster, &[&web], &[]).contains("next writes to volume data too"));
+
     let mut cluster = cluster_with(&file("web", "writers: exclusive", ""));
     assert!(refusal(&cluster, &[&many], &[]).contains("orch stop --wait default/web"));
     cluster.apply(Command::StopJob { job: "web".parse().unwrap(), purge: false });

@@ -6,6 +6,7 @@ use crate::model::jobs::job::{JobKind, VolumeSource};
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::nodes::node::{Node, NodeState};
 use crate::model::time::Millis;
+use crate::model::time::Timestamp;
 use crate::model::values::resources::ByteSize;
 use crate::model::volumes::moves::{
     InactiveStatus, MoveMembers, MoveOrder, MovePhase, MoveUndo, OutdatedTarget, VolumeMove,
@@ -171,6 +172,9 @@ pub fn drain_volume(state: &State, node: &NodeName, one: &DrainedVolume<'_>) -> 
 pub(super) fn inactive_record(state: &State, node: &NodeName, id: &VolumeId) -> Option<CopyRecord> {
     let copy = state.volumes().inactive_copy(node, id)?;
     let is_move_target = state.volumes().moves().any(|one| one.replaces(node, id));
+    // A copy that no replica had may be much older than its move.
+    let stamp = copy.stamp.as_ref().and_then(|record| record.written_stamp());
+    let as_of = |since: &Timestamp| stamp.map_or(*since, |stamp| stamp.at.min(*since)).to_rfc3339();
     let mut warning = match (&copy.status, state.outdated_until(copy)) {
         (InactiveStatus::Incomplete(id), _) => message(state, state.volumes().get_move(*id)?),
         (InactiveStatus::Discarded, _) => {
@@ -180,13 +184,13 @@ pub(super) fn inactive_record(state: &State, node: &NodeName, id: &VolumeId) -> 
             format!(
                 "it has the data of {}, and no job gets it; it is kept until the switch of the move \
                  back",
-                since.to_rfc3339()
+                as_of(since)
             )
         }
         (InactiveStatus::Outdated { since, node, is_partial, .. }, until) => format!(
             "it has {} data of {}, and no job gets it; {}",
             if *is_partial { "only part of the" } else { "the" },
-            since.to_rfc3339(),
+            as_of(since),
             until.map_or_else(
                 || match state.move_keeping(copy) {
                     Some(_) => format!("it is kept, since a job has not been ready on {node}"),

@@ -139,7 +139,9 @@ fn unmounted(state: &State, id: &VolumeId, copy: &CopyId) -> Option<String> {
         ));
     }
     let place = match volume.copies.get(copy)?.stamp_mismatch() {
-        Some(FoundStamp::MissingDisk(path)) => format!("subdirectory {path} of volume {name}"),
+        Some(FoundStamp::MissingDisk(path)) if !path.is_empty() => {
+            format!("subdirectory {path} of volume {name}")
+        }
         _ => format!("volume {name}"),
     };
     let mut text = format!(

@@ -10,8 +10,8 @@ use crate::model::mesos::marathon::LABEL_ID;
 use crate::model::name::{JobId, NodeName};
 use crate::model::volumes::volume::{VolumeId, VolumeUse};
 use crate::model::volumes::writers::{DatabaseKind, WriteMount, WriterPolicy};
-use crate::state::State;
 use crate::state::volumes::{CopyId, job_in_words};
+use crate::state::{Job, State};
 
 /// What keeps a second service off a copy.
 #[derive(Clone, Copy)]
@@ -132,10 +132,19 @@ pub fn new_writer_refusal(
     state.volume_uses(spec).iter().find_map(|VolumeUse { id, .. }| {
         let has_written =
             |spec: &JobSpec| spec.is_long_running() && !mounts_of(spec, id).is_empty();
-        if stored.is_some_and(|stored| has_written(stored.spec())) {
-            return None;
-        }
-        let owners = sharing_services(state, spec, id).into_iter().filter(is_apart);
+        // A service that has taken the volume from this one while it was stopped has never shared it.
+        // The agent keeps a database from its second writer.
+        let has_taken_over = |stopped: &Job, owner: &SharingService<'_>| {
+            let mut versions = state.job(owner.id).into_iter().flat_map(|job| &job.versions);
+            let first = versions.find(|known| has_written(&known.spec));
+            stopped.stopped
+                && owner.cause.is_none()
+                && first.is_some_and(|first| first.at > stopped.changed_at)
+        };
+        let earlier = stored.filter(|stored| has_written(stored.spec()));
+        let owners = sharing_services(state, spec, id).into_iter().filter(|owner| {
+            is_apart(owner) && earlier.is_none_or(|stored| has_taken_over(stored, owner))
+        });
         let owner = owners.min_by_key(|owner| owner.cause.is_none())?;
         let rest = match owner.cause {
             Some(cause) => format!(

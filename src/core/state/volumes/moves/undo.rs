@@ -232,6 +232,7 @@ impl ApplyContext<'_> {
                 self.reactivate_copy(from, &copy.source, project);
                 let (id, old) = CopyId::parse(&copy.source, from);
                 let (_, new) = CopyId::parse(&copy.target, to);
+                left.stamp = self.state.volumes.copy_mut(&id, &new).and_then(|it| it.stamp.clone());
                 let end = CopyEnd::Outdated { to: from.clone(), agent_id: None };
                 self.remember_copy(&id, &new, end);
                 if let Some(volume) = self.state.volumes.get_mut(&id) {

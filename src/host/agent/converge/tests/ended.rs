@@ -1,4 +1,4 @@
-//! How long ended allocations are kept for their output.
+//! When allocations end, and how long they are kept for their output.
 
 use super::*;
 use crate::limits::{AGENT_ENDED_KEPT, ENDED_ALLOCATION_KEPT_MS};

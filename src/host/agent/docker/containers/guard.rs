@@ -142,7 +142,7 @@ fn container_name(record: &str) -> String {
 }
 
 /// The ID of the container with this table of mounts: Docker mounts `ID/hostname` into each.
-fn own_container(mounts: &str) -> Option<&str> {
+pub(in crate::docker) fn own_container(mounts: &str) -> Option<&str> {
     let source = mounts.lines().find_map(|line| line.split_once("/hostname /etc/hostname "))?.0;
     source.rsplit('/').next().filter(|id| id.len() == 64)
 }
@@ -205,7 +205,7 @@ async fn start_from_binary(
     let cleanup = CleanupActions { image: Some(record.to_owned()), ..CleanupActions::default() };
     let container = TemporaryContainer::new(container_name(record), cleanup);
     container.create(engine, owner, body).await?;
-    let archive = binary_archive(COMMAND).await.map_err(failed)?;
+    let archive = binary_archive().await.map_err(failed)?;
     let chunks =
         bollard::body_try_stream(ReaderStream::with_capacity(archive, SESSION_CHUNK_BYTES));
     let options = UploadToContainerOptionsBuilder::new().path("/").build();
@@ -214,15 +214,13 @@ async fn start_from_binary(
     Ok(ContainerGuard { process, container: Some(container) })
 }
 
-/// A tar archive with this binary under a name.
+/// A tar archive with this binary, named as the guard's command.
 #[expect(clippy::disallowed_types, reason = "the simulation has its own runtimes")]
-pub(in crate::docker) async fn binary_archive(
-    name: &'static str,
-) -> io::Result<impl AsyncRead + Send + 'static> {
+async fn binary_archive() -> io::Result<impl AsyncRead + Send + 'static> {
     let file = tokio::fs::File::open("/proc/self/exe").await?;
     let size = file.metadata().await?.len();
     let mut header = tar::Header::new_ustar();
-    header.set_path(name)?;
+    header.set_path(COMMAND)?;
     header.set_entry_type(tar::EntryType::Regular);
     header.set_mode(0o755);
     header.set_size(size);

@@ -1,33 +1,28 @@
 //! Reaches the directory of a volume through the engine, for an agent that is not root on its host.
 //!
-//! A container without a network runs the agent's own program. Its image also has links into the
-//! host's root, which is mounted read-only, so that a program with shared libraries finds them.
+//! A container without a network runs the agent's own program: from the agent's image, or else from
+//! the host's root, which is mounted read-only. The image for that only has links to its libraries.
 
 #![expect(clippy::disallowed_methods, reason = "the simulation has its own runtimes")]
 
 use std::ffi::OsStr;
-use std::io::{self, Cursor};
-use std::os::unix::fs::MetadataExt as _;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bollard::models::{ContainerCreateBody, HostConfig, HostConfigLogConfig, Mount, MountType};
-use bollard::query_parameters::{
-    CreateContainerOptionsBuilder, CreateImageOptionsBuilder, LogsOptionsBuilder,
-};
+use bollard::query_parameters::{CreateContainerOptionsBuilder, LogsOptionsBuilder};
 use futures::TryStreamExt as _;
 use http::Method;
 use rustix::fs::{Access, access};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use tokio::io::AsyncReadExt as _;
-use tokio_util::io::ReaderStream;
 
-use super::list::{has_driver, items};
+use super::list::has_driver;
 use crate::agent::docker::client::Client as Engine;
 use crate::agent::docker::containers::create::start_existing;
-use crate::agent::docker::containers::guard::binary_archive;
+use crate::agent::docker::containers::guard::own_container;
 use crate::agent::docker::engine::{Docker, error};
 use crate::agent::docker::images;
 use crate::agent::sessions::session::detached;
@@ -37,7 +32,6 @@ use crate::agent::volumes::locks::{self, LockKey};
 use crate::agent::volumes::stamps::{DirectoryAction, StampRequest};
 use crate::agent::volumes::store::{blocking, stamp_directory};
 use crate::env::Offload;
-use crate::limits::SESSION_CHUNK_BYTES;
 use crate::model::volumes::stamp::{FileSystemType, FoundStamp};
 
 /// The hidden command, the name of the image, and the label of the containers.
@@ -134,36 +128,44 @@ fn failed(why: impl ToString) -> RuntimeError {
     RuntimeError::Failed(why.to_string())
 }
 
-/// The image of this program, which takes the place of those of other releases.
-async fn image(engine: &Engine) -> Result<String, RuntimeError> {
+/// The image and the path with which a container runs this program.
+async fn program(engine: &Engine) -> Result<(String, String), RuntimeError> {
+    let path = std::env::current_exe().map_err(failed)?.display().to_string();
+    // A package has replaced the program, and is about to restart the agent.
+    let path = path.trim_end_matches(" (deleted)");
+    let mounts = blocking(|| std::fs::read_to_string("/proc/self/mountinfo")).await?;
+    if let Some(own) = own_container(&mounts) {
+        match engine.get::<Value>(&format!("/containers/{own}/json")).await {
+            Ok(agent) => {
+                return Ok((
+                    agent["Image"].as_str().unwrap_or_default().to_owned(),
+                    path.to_owned(),
+                ));
+            }
+            // The engine runs in the same container as the agent.
+            Err(RuntimeError::NotFound(_)) => {}
+            Err(error) => return Err(error),
+        }
+    }
     let _lock = locks::exclusive(LockKey::StampImage).await;
-    let program = blocking(|| std::fs::metadata("/proc/self/exe")).await?;
-    let name = format!("{COMMAND}:{:x}-{:x}", program.len(), program.mtime());
-    if images::inspect_all(engine, &name).await?.is_some() {
-        return Ok(name);
+    if images::inspect_all(engine, COMMAND).await?.is_none() {
+        let import = format!("/images/create?fromSrc=-&repo={COMMAND}");
+        engine.call(Method::POST, &import, links().map_err(failed)?).await?;
     }
-    let all: Value = engine.get("/images/json").await?;
-    let tags = items(&all).flat_map(|image| items(&image["RepoTags"])).filter_map(Value::as_str);
-    for old in Vec::from_iter(tags.filter(|tag| tag.contains(COMMAND) && !tag.ends_with(&name))) {
-        let _ = engine.call(Method::DELETE, &format!("/images/{old}"), String::new()).await;
-    }
-    let mut links = Vec::new();
-    for link in LINKS {
+    Ok((COMMAND.to_owned(), format!("{HOST}{path}")))
+}
+
+/// The archive of an image that only has links into [`HOST`].
+fn links() -> io::Result<String> {
+    let mut builder = tar::Builder::new(Vec::new());
+    for name in LINKS {
         let mut header = tar::Header::new_ustar();
         header.set_entry_type(tar::EntryType::Symlink);
-        header.set_path(link).map_err(failed)?;
-        header.set_link_name(Path::new(HOST).join(link)).map_err(failed)?;
         header.set_mode(0o777);
         header.set_size(0);
-        header.set_cksum();
-        links.extend(header.as_bytes());
+        builder.append_link(&mut header, name, Path::new(HOST).join(name))?;
     }
-    let archive = Cursor::new(links).chain(binary_archive(COMMAND).await.map_err(failed)?);
-    let body = bollard::body_try_stream(ReaderStream::with_capacity(archive, SESSION_CHUNK_BYTES));
-    let options = CreateImageOptionsBuilder::new().from_src("-").repo(&name).build();
-    let progress = engine.create_image(Some(options), Some(body), None);
-    progress.try_collect::<Vec<_>>().await.map_err(error)?;
-    Ok(name)
+    String::from_utf8(builder.into_inner()?).map_err(io::Error::other)
 }
 
 /// Runs a request in a container that has `directory` at [`TARGET`].
@@ -182,9 +184,11 @@ async fn call<T: DeserializeOwned>(
         ..Mount::default()
     };
     let is_read_only = matches!(request, HelperRequest::Mounts);
+    let (image, program) = program(engine).await?;
     let body = ContainerCreateBody {
-        image: Some(image(engine).await?),
-        entrypoint: Some(vec![format!("/{COMMAND}")]),
+        image: Some(image),
+        user: Some("0".to_owned()),
+        entrypoint: Some(vec![program]),
         cmd: Some(vec![COMMAND.to_owned(), serde_json::to_string(request).map_err(failed)?]),
         labels: Some([(COMMAND.to_owned(), String::new())].into()),
         host_config: Some(HostConfig {

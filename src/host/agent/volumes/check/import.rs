@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use super::files::directory_key;
+use super::files::{directory_key, has_files};
 use super::mounts::{is_disk_type, mounts_in, unescape};
 use crate::model::volumes::volume::VolumeIdentity;
 
@@ -20,6 +20,9 @@ use crate::model::volumes::volume::VolumeIdentity;
 const UNIT_POINT: &str = "Where=";
 /// The host's root for an agent in a container with the host's PIDs.
 const ROOT_OF_INIT: &str = "/proc/1/root";
+
+/// What `fsck` has recovered does not show that a directory has the data.
+const RECOVERED: &str = "lost+found";
 
 /// The record of a volume.
 #[derive(Default, Deserialize)]
@@ -46,6 +49,8 @@ pub(crate) struct OldVersion {
     emptied_from: Option<VolumeIdentity>,
     /// By their paths in the volume.
     directories: BTreeMap<String, OldDirectory>,
+    #[serde(default)]
+    uses: BTreeMap<String, OldUse>,
     /// What a container has seen for an agent that could not reach the directories; the last counts.
     #[serde(default)]
     layouts: Vec<OldLayout>,
@@ -57,6 +62,17 @@ struct OldDirectory {
     key: String,
     /// It is the volume's own directory, or a mount point.
     is_root: bool,
+    /// It is mounted for this volume alone.
+    #[serde(default)]
+    is_disk: bool,
+    #[serde(default)]
+    has_files: bool,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+struct OldUse {
+    /// The keys of the directories that earlier tasks have found at a path.
+    former: Vec<String>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -86,10 +102,20 @@ impl OldVersion {
             return layout.keys.iter().all(|(path, key)| has_words(&top.join(unescape(path)), key));
         }
         let mut roots = self.directories.iter().filter(|(_, known)| known.is_root);
-        roots.all(|(path, known)| match known.key.as_str() {
-            // A subdirectory in memory, or one that only its own user could read.
-            "tmpfs" | "forbidden" => true,
-            key => has_key(&top.join(path), key),
+        roots.all(|(path, known)| {
+            let directory = top.join(path);
+            let mut former = self.uses.get(path).into_iter().flat_map(|last| &last.former);
+            // It was copied together with its label, as when a host is restored from its files.
+            let mut is_copy = || {
+                !known.is_disk
+                    && !former.any(|key| has_key(&directory, key))
+                    && (!known.has_files
+                        || has_files(&directory, &[RECOVERED.into()]).unwrap_or(true))
+            };
+            // The keys of a subdirectory in memory, and of one that only its own user could read.
+            ["tmpfs", "forbidden"].contains(&known.key.as_str())
+                || has_key(&directory, &known.key)
+                || is_copy()
         })
     }
 }
@@ -195,11 +221,17 @@ mod tests {
         let id = Some(rustix::fs::statvfs(top).unwrap().f_fsid).filter(|id| *id != facts.dev());
         let key = format!("{:x}-{}", id.unwrap_or(0), directory_key(top).unwrap());
         let scanned = json!({ "label": "id:a", "identity": "id:b",
-            "directories": { "": { "key": key, "is_root": true } } });
+            "directories": { "": { "key": key, "is_root": true, "has_files": true } } });
         let probed = json!({ "label": "id:a", "identity": "id:b", "directories": {},
             "layouts": [{ "keys": { "": format!("/db ? {} ? f3a", facts.ino()) } }] });
         let emptied = json!({ "label": "id:a", "identity": "id:c", "emptied_from": "id:b",
             "directories": { "": { "key": "0-1-2", "is_root": true } } });
+        let copy = tempfile::tempdir().unwrap();
+        fs::write(copy.path().join("rows"), "1").unwrap();
+        let mut known: OldVersion = serde_json::from_value(scanned.clone()).unwrap();
+        assert!(known.is_shown_by(copy.path()));
+        known.directories.values_mut().for_each(|top| top.is_disk = true);
+        assert!(!known.is_shown_by(copy.path()));
         for version in [scanned, probed] {
             let record = json!({ "versions": [version, emptied] });
             let record: OldRecord = serde_json::from_value(record).unwrap();

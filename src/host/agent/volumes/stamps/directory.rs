@@ -7,9 +7,10 @@
 
 #![expect(clippy::disallowed_methods, reason = "simulated volumes have no directories")]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::os::fd::OwnedFd;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use rustix::fs::{Mode, OFlags, XattrFlags, fgetxattr, fsetxattr, fsync, open, statfs};
@@ -18,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::model::volumes::stamp::{DataStamp, FileSystemType, FoundStamp, StampAction};
-use crate::volumes::check::{OldVersion, VolumePlace, is_other_disk, mounts_in};
+use crate::volumes::check::{OldVersion, VolumePlace, is_on_share, is_other_disk, mounts_in};
 
 /// The most that ext4 stores in an attribute.
 const STAMP_BYTES: usize = 4096;
@@ -37,6 +38,9 @@ pub(crate) struct DirectoryAction {
 struct StoredStamp {
     #[serde(flatten)]
     stamp: DataStamp,
+    /// The path of this directory in its volume, so that two disks can't be swapped.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    path: String,
     /// By their paths in the volume.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     disks: BTreeMap<String, DiskStamp>,
@@ -50,7 +54,7 @@ enum DiskStamp {
     Unsupported,
 }
 
-/// Whether an error shows a directory that never takes a stamp, as on some shares.
+/// Whether an error shows a directory that never takes a stamp.
 fn is_unsupported(error: Errno) -> bool {
     matches!(error, Errno::NOTSUP | Errno::ACCESS | Errno::PERM | Errno::ROFS)
 }
@@ -66,6 +70,10 @@ impl StampedDirectory {
     fn open(path: &Path, attribute: &str) -> Result<Self, Errno> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let descriptor = open(path, flags, Mode::empty())?;
+        // Other nodes may have the same share in their copies, and would overwrite the stamp.
+        if is_on_share(path) {
+            return Err(Errno::NOTSUP);
+        }
         let mut value = [0; STAMP_BYTES];
         let length = match fgetxattr(&descriptor, attribute, &mut value[..]) {
             Err(Errno::NODATA) => None,
@@ -99,8 +107,14 @@ impl VolumeDisks {
         let below = below.filter_map(|mount| mount.point.strip_prefix(&top).ok()?.to_str());
         let mounted = Vec::from_iter(below.map(str::to_owned));
         let named = stored.map(|stored| stored.disks.clone()).unwrap_or_default();
+        let inode = |path: &Path| path.metadata().ok().map(|facts| (facts.dev(), facts.ino()));
+        let mut seen = BTreeSet::from([inode(&top)]);
         let mut all = BTreeMap::new();
-        for path in mounted.iter().chain(named.keys()) {
+        for path in BTreeSet::from_iter(mounted.iter().chain(named.keys())) {
+            // A directory that is mounted twice has one stamp.
+            if inode(&top.join(path)).is_some_and(|own| !seen.insert(Some(own))) {
+                continue;
+            }
             match StampedDirectory::open(&top.join(path), attribute) {
                 // An operator has taken the disk out of the volume, or has mounted a single file.
                 Err(Errno::NOENT | Errno::NOTDIR) => {}
@@ -115,6 +129,9 @@ impl VolumeDisks {
     fn found(&self, own: &DataStamp) -> FoundStamp {
         for (path, disk) in &self.all {
             match (disk.as_ref().and_then(|disk| disk.stored.as_ref()), self.named.get(path)) {
+                (Some(stored), _) if stored.path != *path => {
+                    return FoundStamp::MissingDisk(path.clone());
+                }
                 (Some(stored), _) if own.compare(&stored.stamp).is_whole() => {}
                 (Some(stored), _) => return FoundStamp::Stamp(stored.stamp.clone()),
                 (None, Some(DiskStamp::Unsupported) | None) if self.mounted.contains(path) => {}
@@ -130,13 +147,16 @@ impl VolumeDisks {
 
     /// Stamps the disks before their volume, so that an interruption leaves none of them behind it.
     fn write(&self, attribute: &str, stamp: &DataStamp) -> Result<StoredStamp, Errno> {
-        let mut stored = StoredStamp { stamp: stamp.clone(), disks: BTreeMap::new() };
+        let stored =
+            |path: &str, disks| StoredStamp { stamp: stamp.clone(), path: path.to_owned(), disks };
         let mut disks = BTreeMap::new();
         for (path, disk) in &self.all {
             let had_stamp = disk.as_ref().is_some_and(|disk| disk.stored.is_some());
             let is_mounted = self.mounted.contains(path);
             let written = match disk {
-                Some(disk) if had_stamp || is_mounted => disk.write(attribute, &stored),
+                Some(disk) if had_stamp || is_mounted => {
+                    disk.write(attribute, &stored(path, BTreeMap::new()))
+                }
                 _ => Err(Errno::NOTSUP),
             };
             match written {
@@ -145,8 +165,7 @@ impl VolumeDisks {
                 Err(_) => disks.extend(is_mounted.then(|| (path.clone(), DiskStamp::Unsupported))),
             }
         }
-        stored.disks = disks;
-        Ok(stored)
+        Ok(stored("", disks))
     }
 }
 
@@ -162,7 +181,7 @@ impl DirectoryAction {
             is_other_disk: is_other_disk(place, self.known.as_ref()),
         };
         let top = match StampedDirectory::open(place.top, &attribute) {
-            Err(Errno::NOENT) => return Ok(FoundStamp::MissingDisk(".".to_owned())),
+            Err(Errno::NOENT) => return Ok(FoundStamp::MissingDisk(String::new())),
             Err(error) if is_unsupported(error) => {
                 let found = absent(file_system()?);
                 let is_due = self.action.next(&found).is_some();
@@ -172,6 +191,7 @@ impl DirectoryAction {
         };
         let disks = VolumeDisks::open(place.top, &attribute, top.stored.as_ref())?;
         let found = match &top.stored {
+            Some(stored) if !stored.path.is_empty() => FoundStamp::MissingDisk(String::new()),
             Some(stored) => disks.found(&stored.stamp),
             None => absent(file_system()?),
         };

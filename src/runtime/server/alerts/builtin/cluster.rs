@@ -121,7 +121,8 @@ pub(super) fn cloned_host(CloneSighting { role, name, from }: &CloneSighting) ->
         ClonedRole::Agent => (INSTANCE, "node", format!("orch node status {name}")),
         ClonedRole::Proxy => ("proxy", "proxy", "orch proxy status".to_owned()),
     };
-    Condition::of(label, name.as_str()).with("address", &from.to_string()).describe(
+    let from = from.map_or_else(|| "another host".to_owned(), |from| from.to_string());
+    Condition::of(label, name.as_str()).with("address", &from).describe(
         &format!("a clone of {kind} {name} connects from {from}, and is refused"),
         &format!("On that host, {}", role.remedy()),
         &command,

@@ -655,3 +655,18 @@ fn a_reverted_disk_gets_its_backup_only_if_that_is_newer() {
         site.assert_recovery(&[&last], planned);
     }
 }
+
+#[test]
+fn the_move_of_a_returned_copy_does_not_make_it_newer_than_a_backup() {
+    let mut site = Site::with_backup().running_db();
+    let first = site.back_up("first", "n0");
+    site.discard_host("n0");
+    site.recover_to("n1", &[&first]);
+    site.register("n0", 1);
+    site.settle();
+    let later = site.back_up("later", "n1");
+    site.begin("n0", "n2");
+    site.finish();
+    site.discard_host("n1");
+    site.assert_recovery(&[&later, &first], "later to");
+}

@@ -58,10 +58,16 @@ struct History {
     steps: Vec<Step>,
 }
 
+/// It causes few passes of the planner.
+fn quick_db() -> JobSpec {
+    near("n0", "db", "", "replicas: 1, shutdown_delay: 0s, update: { min_healthy: 0s }")
+}
+
 impl Site {
     /// Its agents write stamps, and the one of `db` has had the first rise.
     fn with_stamps() -> Self {
-        let mut site = Self { stamps: Some(BTreeMap::new()), ..Self::new() }.running_db();
+        let mut site = Self { stamps: Some(BTreeMap::new()), ..Self::new() };
+        site.run(quick_db());
         site.settle();
         site
     }
@@ -151,7 +157,7 @@ impl History {
                 let volume = FoundVolume { stamp, ..site.found(&own) };
                 site.cluster
                     .apply(VolumeChange::Restored { node: own.node.clone(), volume }.into());
-                site.cluster.submit(db("n0"));
+                site.cluster.submit(quick_db());
                 truth.owed = saved.truth.owed;
                 truth.files.insert(own, truth.owed);
             }
@@ -173,6 +179,8 @@ impl History {
                 return Some(());
             }
             Step::RevertDisk => {
+                // A task that runs would keep its directory in place of an empty one.
+                saved.stamps.get(&own)?.stamp()?;
                 std::mem::swap(site.stamps().get_mut(&own)?, saved.stamps.get_mut(&own)?);
                 std::mem::swap(truth.files.get_mut(&own)?, saved.truth.files.get_mut(&own)?);
             }
@@ -180,7 +188,7 @@ impl History {
                 site.stop_unlisted();
                 site.stamps().insert(own.clone(), NO_STAMP);
                 truth.files.insert(own, 0);
-                site.cluster.submit(db("n0"));
+                site.cluster.submit(quick_db());
             }
             Step::RevertServers => {
                 site.cluster =
@@ -189,7 +197,7 @@ impl History {
                 truth.owed &= truth.files.values().fold(saved.truth.owed, |all, own| all | own);
                 // The agents have other allocations than these servers know, and start those anew.
                 site.stop_unlisted();
-                site.cluster.submit(db("n0"));
+                site.cluster.submit(quick_db());
             }
         }
         site.settle();
@@ -245,9 +253,10 @@ fn each_wait_names_the_command_that_ends_it() {
     site.assert_waits("db", &["last had that of", "orch volume reset data --node n0"]);
     after(&[Step::Unmount]).assert_waits("db", &["may not be mounted", "orch volume recover"]);
     let site = after(&[Step::Move, Step::RevertServers]);
-    site.assert_waits("db", &["orch volume use data --node n1"]);
+    site.assert_waits("db", &["on n0 (1Mi", "on n1 (1Mi", "orch volume use data"]);
+    site.assert_waits("db", &["gone to another node); on n1"]);
     let site = after(&[Step::Move, Step::Save, Step::Choose, Step::RevertServers]);
-    site.assert_waits("db", &["orch volume use data --node n0"]);
+    site.assert_waits("db", &["on n0 (1Mi", "on n1 (1Mi", "orch volume use data"]);
 }
 
 #[test]
