@@ -73,6 +73,8 @@ struct Cluster {
     images: BTreeMap<NodeName, Image>,
     /// Every plan is also made with this one.
     view: std::cell::RefCell<FleetView>,
+    /// Leaves out those further plans, for a test that makes very many.
+    plans_once: bool,
 }
 
 impl Cluster {
@@ -105,6 +107,7 @@ impl Cluster {
             cut_off: BTreeSet::new(),
             images: BTreeMap::new(),
             view: Default::default(),
+            plans_once: false,
         };
         for i in 0..nodes {
             let mut node = Node::example(&format!("n{i}"));
@@ -164,6 +167,9 @@ impl Cluster {
             is_time_in_doubt: false,
         };
         let scope = PlanScope { all: true, ..PlanScope::default() };
+        if self.plans_once {
+            return plan(&self.state, &inputs, &scope);
+        }
         let kept = plan_with(&mut self.view.borrow_mut(), &self.state, &inputs, &scope);
         let fresh = plan(&self.state, &inputs, &scope);
         assert_eq!((&kept.commands, &kept.unplaced), (&fresh.commands, &fresh.unplaced));

@@ -462,6 +462,9 @@ impl ApplyContext<'_> {
             Some(lost) => Some(lost.clone()),
             None => lost.into_iter().min_by_key(rank),
         };
+        // Only its ancestors would show reverted servers that it has taken the place of their copy.
+        let former = volume.copies.get(replaced.as_ref().unwrap_or(&copy));
+        let parent = former.and_then(VolumeCopy::recorded_stamp).cloned();
         let has_lost_writes = self.state.volumes.writes_lost_at.is_some();
         let known = self.put_found(&copy, restored);
         known.is_confirmed = has_lost_writes;
@@ -475,7 +478,8 @@ impl ApplyContext<'_> {
         known.backup = if continues { from.cloned().map(Into::into) } else { None };
         known.is_disposable = false;
         self.record_consent(id, &copy);
-        self.begin_branch(id, &copy, None, restored.stamp.as_ref().and_then(FoundStamp::stamp));
+        let written = restored.stamp.as_ref().and_then(FoundStamp::stamp);
+        self.begin_branch(id, &copy, parent.as_ref(), written);
         self.emit_volume(id, &copy, VolumeEvent::Restored);
         if let Some(replaced) = replaced {
             self.replace_copy(id, &replaced, &copy);

@@ -160,7 +160,8 @@ impl ApplyContext<'_> {
         }
         known.mark = None;
         known.status = CopyStatus::Present;
-        self.begin_branch(id, copy, found, found);
+        let parent = found.or(known.recorded_stamp()).cloned();
+        self.begin_branch(id, copy, parent.as_ref(), found);
     }
 
     /// Gives a copy a number for a move, or for its return after one, that is above all earlier ones.

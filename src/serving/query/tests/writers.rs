@@ -54,8 +54,11 @@ fn a_new_writer_needs_the_owner_in_its_submission_or_the_key() {
     assert_eq!(refusal(&cluster, &[&web], &[]), "");
     cluster.apply(Command::StopJob { job: "worker".parse().unwrap(), purge: false });
     cluster.now = cluster.now + Millis(1);
+    cluster.plan();
+    cluster.report(AllocStatus::Complete, Health::Healthy, "");
     cluster.submit(&file("next", "", ""));
     cluster.plan();
+    cluster.report(AllocStatus::Running, Health::Healthy, "");
     assert!(refusal(&cluster, &[&web], &[]).contains("next writes to volume data too"));
 
     let mut cluster = cluster_with(&file("web", "writers: exclusive", ""));

@@ -58,6 +58,12 @@ struct History {
     steps: Vec<Step>,
 }
 
+impl Cluster {
+    fn with_state(&self, state: &State) -> Self {
+        Self { now: self.now, plans_once: true, ..Self::on(state.clone(), 0) }
+    }
+}
+
 /// It causes few passes of the planner.
 fn quick_db() -> JobSpec {
     near("n0", "db", "", "replicas: 1, shutdown_delay: 0s, update: { min_healthy: 0s }")
@@ -102,7 +108,7 @@ impl History {
 
     fn duplicate(&self) -> Self {
         let Site { cluster, disks, sent, made, stamps } = &self.site;
-        let cluster = Cluster { now: cluster.now, ..Cluster::on(cluster.state.clone(), 0) };
+        let cluster = cluster.with_state(&cluster.state);
         let site = Site {
             cluster,
             disks: disks.clone(),
@@ -191,8 +197,7 @@ impl History {
                 site.cluster.submit(quick_db());
             }
             Step::RevertServers => {
-                site.cluster =
-                    Cluster { now: site.cluster.now, ..Cluster::on(saved.state.clone(), 0) };
+                site.cluster = site.cluster.with_state(&saved.state);
                 // Nothing can show a write that neither the servers nor a disk know of.
                 truth.owed &= truth.files.values().fold(saved.truth.owed, |all, own| all | own);
                 // The agents have other allocations than these servers know, and start those anew.
