@@ -19,7 +19,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::list::has_driver;
+use super::list::{has_driver, items};
 use crate::agent::docker::client::Client as Engine;
 use crate::agent::docker::containers::create::start_existing;
 use crate::agent::docker::containers::guard::own_container;
@@ -132,16 +132,14 @@ fn failed(why: impl ToString) -> RuntimeError {
 async fn program(engine: &Engine) -> Result<(String, String), RuntimeError> {
     let path = std::env::current_exe().map_err(failed)?.display().to_string();
     // A package has replaced the program, and is about to restart the agent.
-    let path = path.trim_end_matches(" (deleted)");
+    let mut path = path.trim_end_matches(" (deleted)").to_owned();
     let mounts = blocking(|| std::fs::read_to_string("/proc/self/mountinfo")).await?;
     if let Some(own) = own_container(&mounts) {
         match engine.get::<Value>(&format!("/containers/{own}/json")).await {
-            Ok(agent) => {
-                return Ok((
-                    agent["Image"].as_str().unwrap_or_default().to_owned(),
-                    path.to_owned(),
-                ));
-            }
+            Ok(agent) => match mounted_from(&agent, &path) {
+                Some(on_host) => path = on_host,
+                None => return Ok((agent["Image"].as_str().unwrap_or_default().to_owned(), path)),
+            },
             // The engine runs in the same container as the agent.
             Err(RuntimeError::NotFound(_)) => {}
             Err(error) => return Err(error),
@@ -153,6 +151,16 @@ async fn program(engine: &Engine) -> Result<(String, String), RuntimeError> {
         engine.call(Method::POST, &import, links().map_err(failed)?).await?;
     }
     Ok((COMMAND.to_owned(), format!("{HOST}{path}")))
+}
+
+/// The host's path of a file that a container has from a mount.
+fn mounted_from(container: &Value, path: &str) -> Option<String> {
+    let each = items(&container["Mounts"]).filter_map(|mount| {
+        let rest = path.strip_prefix(mount["Destination"].as_str()?)?;
+        let source = mount["Source"].as_str()?;
+        (rest.is_empty() || rest.starts_with('/')).then(|| (rest.len(), format!("{source}{rest}")))
+    });
+    each.min().map(|(_, on_host)| on_host)
 }
 
 /// The archive of an image that only has links into [`HOST`].
