@@ -373,10 +373,10 @@ impl ApplyContext<'_> {
         let back =
             if revert { deployment.from.filter(|from| !job.runs_current(*from)) } else { None };
         let mut why = reason.clone().truncated(MESSAGE_BYTES_MAX);
-        let older = back.and_then(|from| self.state.older_volume(job.spec_of(from)));
+        let older = back.and_then(|from| self.state.data_barring_revert(job.spec_of(from)));
         let back = if older.is_some() { None } else { back };
         if let Some(older) = older {
-            why = Reason::DataNotReverted { volume: older.left.into(), cause: why.into() };
+            why = Reason::DataNotReverted { volume: older.into(), cause: why.into() };
         }
         // A version that has not started has not tried a new value.
         let started_from = if self.state.is_waiting(&job) { None } else { back };

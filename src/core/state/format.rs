@@ -119,6 +119,9 @@ impl ApplyContext<'_> {
         if begins(Rule::EndlessReschedules) {
             self.state.lift_reschedule_limits(&self.work);
         }
+        if begins(Rule::DataStamps) {
+            self.state.dropped_volumes = Default::default();
+        }
         if begins(Rule::RefusalValues) {
             self.work.add(self.state.drop_refusal_sentences());
         }

@@ -767,6 +767,7 @@ impl ApplyContext<'_> {
         self.work.add(cost::JOB);
         self.work.add_each(job.versions.len(), work::of(job.spec()) / 2);
         self.record_purposes(id, &job);
+        self.end_sharing(id, &job);
         self.forget_released_job(id, job.purged);
         self.state.runs.remove_job(id);
         self.state.anomalies.remove_job(id);

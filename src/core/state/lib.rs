@@ -82,7 +82,7 @@ macro_rules! with_tables {
             backup_plans: crate::backups::BackupPlanTable => BackupPlan,
             time_gaps: crate::machine::time_gaps::TimeGapTable => TimeGap,
             recovery: crate::snapshots::recovery::RecoveryTable => Recovery,
-            dropped_volumes: crate::volumes::DroppedVolumeTable => DroppedVolume,
+            dropped_volumes: crate::replay::DroppedVolumeTable => DroppedVolume,
             authors: crate::authors::AuthorTable => Author,
             restore_pause: crate::snapshots::restore_pause::RestorePauseTable => RestorePause,
             releases: crate::deployments::releases::ReleaseTable => Release,

@@ -1,6 +1,7 @@
 //! `/v1/deployments`, and the job requests that start a deployment: rollback and restart.
 //!
-//! The folder also has `releases`. May use `transport`, `configuration`, `images` and `jobs`.
+//! The folder also has `releases`. May use `transport`, `volumes`, `configuration`, `images` and
+//! `jobs`.
 
 pub(crate) mod progress;
 pub(crate) mod releases;
@@ -16,6 +17,7 @@ use super::view::Page;
 use super::view::deployments::deployment::{AbortRequest, DeploymentRow, RollbackRequest};
 use super::view::jobs::job::JobChanged;
 use super::view::query::{ConsistencyChoice, ListDeployments, ProjectWrite, Read, WriteHeaders};
+use crate::api::volumes::sizes::with_sizes;
 use crate::control::admission::{
     check_identity, check_pinned_images, check_restart_images, check_rollback,
 };
@@ -29,6 +31,7 @@ use crate::model::deployments::deployment::DeploymentId;
 use crate::model::name::{JobId, JobName};
 use crate::model::reason::Reason;
 use crate::query::access::values::redactor_for;
+use crate::query::admission::check_return;
 use crate::query::admission::check_writers;
 use crate::query::deployments::{deployment, release};
 use crate::query::images::pushed::outdated_warning;
@@ -236,7 +239,9 @@ pub(super) async fn rollback_job(
     }
     if let Some(to) = target {
         check_pinned_images(&context, &state, &job, to.version).await?;
-        crate::query::admission::check_return(&state, &[&to.spec], ask.accept_empty)?;
+        if let Err(refusal) = check_return(&state, &[&to.spec], ask.accept_empty) {
+            return Err(with_sizes(&context, &state, refusal).await.into());
+        }
     }
     let warnings = state.job(&job).and_then(|known| {
         let to = state.rollback_target(known, ask.version)?;

@@ -1,7 +1,7 @@
 //! `/v1/jobs`: lists, shows, scales and stops jobs. `submit` creates and updates them.
 //!
 //! The folder also has `adopt`, `allocations`, `endpoints`, `plan`, `rebalance`, `submit` and
-//! `withdrawals`. May use `transport`, `proxies`, `configuration` and `images`.
+//! `withdrawals`. May use `transport`, `proxies`, `volumes`, `configuration` and `images`.
 
 pub(crate) mod adopt;
 pub(crate) mod allocations;

@@ -1,18 +1,16 @@
 //! The checks of an application as a whole, which compare it with what runs. Every way in makes
 //! them, after `control/admission` has checked each job.
 //!
-//! May use `access` and `volumes`.
+//! May use `volumes`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::control::{Caller, Problem};
+use crate::control::Problem;
 use crate::jobfile::MissingValues;
 use crate::jobfile::writer::with_secrets;
-use crate::model::access::{Kind, Permission, Verb};
 use crate::model::jobs::job::{JobKind, JobSpec};
 use crate::model::name::JobId;
-use crate::query::access::values;
-use crate::query::volumes::unused_data;
+use crate::query::volumes::losses;
 use crate::query::volumes::writers::new_writer_refusal;
 use crate::state::State;
 use crate::state::deployments::conflicts::{NetworkConflict, ReturnConflict};
@@ -28,27 +26,16 @@ fn refuse_empty(losses: &str) -> Problem {
     refusal(EMPTY_VOLUME, format!("{losses}; {remedy}"))
 }
 
-/// For each job that would start without the data that it has, a sentence with the way to keep that.
-pub fn lost_data(caller: &Caller, state: &State, jobs: &[JobSpec]) -> Vec<String> {
-    let of_job = |job: &JobSpec| {
-        [unused_data::of_change(state, job), of_rename(caller, state, job, jobs)].concat()
-    };
-    jobs.iter().flat_map(of_job).collect()
-}
-
-/// For a job that may be a renamed one, as far as the caller may see the former one.
-fn of_rename(caller: &Caller, state: &State, spec: &JobSpec, file: &[JobSpec]) -> Vec<String> {
-    // Equal variables are evidence for a rename, so the answer could confirm a guessed value.
-    let has_variables = spec.all_tasks().any(|task| !task.environment.is_empty());
-    let is_compared = has_variables && values::may_see(caller, &spec.id());
-    let verb = if is_compared { Verb::Write } else { Verb::Read };
-    let mut spec = spec.clone();
-    if !is_compared {
-        spec.each_part(|part| part.tasks.iter_mut().for_each(|task| task.environment.clear()));
-    }
-    unused_data::of_new_job(state, &spec, file, &|project| {
-        caller.may(Permission::new(verb, Kind::Job), Some(project))
-    })
+/// A sentence for all data that a job would start without, if the submission stops the jobs of
+/// `removes`.
+pub fn lost_data(state: &State, jobs: &[JobSpec], removes: &BTreeSet<JobId>) -> Vec<String> {
+    // Without --remove-orphans, a renamed Compose service continues to run under its former name.
+    let projects = jobs.iter().filter(|job| job.is_compose()).map(|job| &job.project);
+    let stored = BTreeSet::from_iter(projects).into_iter().flat_map(|name| state.jobs_of(name));
+    let services = stored.filter(|(_, job)| job.spec().is_compose()).map(|(id, _)| id.clone());
+    let absent = &BTreeSet::from_iter(services) - &jobs.iter().map(JobSpec::id).collect();
+    let all = losses::of_submission(state, &Vec::from_iter(jobs), removes, &absent);
+    all.into_iter().map(|(_, sentence)| sentence).collect()
 }
 
 /// The values that a job would lose because their source is `missing`.
@@ -66,16 +53,16 @@ pub fn lost_values(
 /// Refuses jobs that would start on older data, and those that would start without their data or
 /// values unless the caller accepts that. Returns what it has accepted.
 pub fn check_data(
-    caller: &Caller,
     state: &State,
     jobs: &[JobSpec],
+    removes: &BTreeSet<JobId>,
     missing: &BTreeMap<JobId, MissingValues>,
     accepts_empty: bool,
 ) -> Result<Vec<String>, Problem> {
     if let Some(older) = jobs.iter().find_map(|job| state.older_volume(job)) {
         return Err(refusal(OLDER_VOLUME, older.refusal()));
     }
-    let mut losses = lost_data(caller, state, jobs);
+    let mut losses = lost_data(state, jobs, removes);
     losses.extend(jobs.iter().filter_map(|job| lost_values(state, job, missing)));
     if accepts_empty || losses.is_empty() {
         return Ok(losses);

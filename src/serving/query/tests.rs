@@ -24,13 +24,13 @@ use crate::view::jobs::job::JobState;
 
 mod anonymous_volumes;
 mod companions;
+mod data_losses;
 mod exited;
 mod incidents;
 mod migrations;
 mod progress;
 mod values;
 mod scale_down;
-mod unused_data;
 mod writers;
 
 struct Cluster {

@@ -22,14 +22,16 @@ fn no_way_in_leaves_data_for_an_empty_volume_without_consent() {
     shell.run("orch run old.yaml").ok();
     shell.wait("orch plan new.yaml 2>&1 | grep 'empty'");
     let refused = ["volume old", "nothing was changed", "--accept-empty"];
-    shell.run("orch run new.yaml --yes").code(4).says(&refused);
+    let refusal = shell.run("orch run new.yaml --yes").code(4).says(&refused);
+    assert!(!refusal.stderr.contains("size unknown"), "{refusal}");
     let body = json!({ "files": [{ "name": "new.yaml", "text": jobs("new") }] });
     let reply = cluster.api().json("POST", "/v1/releases", &body);
     assert_eq!((reply.status, &reply.value()["reason_code"]), (409, &json!("empty_volume")));
     shell.run("orch run new.yaml --accept-empty").ok().says(&["db version 2 is up"]);
 
     // The old volume has its data, until it is removed.
-    shell.run("orch release undo").code(4).says(&["orch volume use old --node n1"]);
+    let refusal = shell.run("orch release undo").code(4).says(&["orch volume use old --node n1"]);
+    assert!(!refusal.stderr.contains("size unknown"), "{refusal}");
     shell.run("orch volume use old --node n1; orch release undo").ok();
     shell.wait("orch volume rm new --yes");
     shell.run("orch rollback db --to 2").code(4).says(&refused);

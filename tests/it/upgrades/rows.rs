@@ -48,7 +48,9 @@ const PLAIN: [&str; 10] = [
 const SAME_ALERT: &str = "SameAlert";
 
 /// Rows that no client can leave in the snapshots of small clusters.
-const EXEMPT: [&str; 8] = [
+const EXEMPT: [&str; 9] = [
+    // Is written in format 5 only.
+    "DroppedVolume",
     // Exist only after 20,000 events; `tests/state` pins them.
     "History::Event",
     "History::Expired",

@@ -149,49 +149,6 @@ fn a_task_of_a_framework_waits_for_a_node_that_was_lost_before_format_4() {
 }
 
 #[test]
-fn a_commit_that_renames_a_job_with_its_volume_leaves_a_record() {
-    let mut state = cluster();
-    let epoch = state.stamp().index + 2;
-    let step = |write: ItemWrite| {
-        let step = SyncStep::Write(1, vec![write]);
-        SourceAction::Step(SyncFence { term: 1, epoch }, step).on(&previews::parent())
-    };
-    let old = ItemWrite::put(ItemContent::Job(with_data("job: old, replicas: 1")));
-    let prune = ItemWrite::removal(old.key.clone(), WriteAction::Prune);
-    apply(&mut state, sources::changes(epoch).drain(..3).chain([step(old)]));
-    apply(&mut state, [place("old", 1, 0, "n1"), started("n1", 1, "old", AllocStatus::Running)]);
-    let other = read("{ job: other, replicas: 1, image: a, volumes: ['rows:/d'] }", Format::Yaml);
-    let submit = Command::SubmitJob { spec: other.unwrap().remove(0).into(), if_version: None };
-    apply(&mut state, [submit, place("other", 1, 0, "n2")]);
-    apply(&mut state, [started("n2", 2, "other", AllocStatus::Running)]);
-    apply(&mut state, [Command::StopJob { job: id("other"), purge: false }]);
-    let new = read("{ job: db, replicas: 1, image: a, volumes: ['new:/d'] }", Format::Yaml);
-    apply(&mut state, [step(ItemWrite::put(ItemContent::Job(new.unwrap().remove(0).into())))]);
-    assert_eq!(state.unused_data(&id("db"))[0].volume.former_job, Some(id("other")));
-    // The job that the same commit removes is the more likely one.
-    apply(&mut state, [step(prune)]);
-    let left = state.unused_data(&id("db"));
-    assert!(left.len() == 1 && left[0].alternatives.is_empty(), "{left:?}");
-    assert_eq!(left[0].volume.former_job, Some(id("old")));
-}
-
-#[test]
-fn a_dropped_volume_follows_its_job_in_a_restore() {
-    let mut state = cluster();
-    let submit = |spec| Command::SubmitJob { spec, if_version: None };
-    apply(&mut state, [submit(with_data("job: db, replicas: 1")), place("db", 1, 0, "n1")]);
-    apply(&mut state, [started("n1", 1, "db", AllocStatus::Running)]);
-    let before = bytes_of(&state);
-    let renamed = read("{ job: db, replicas: 1, image: a, volumes: ['new:/d'] }", Format::Yaml);
-    apply(&mut state, [submit(renamed.unwrap().remove(0).into())]);
-    let after = bytes_of(&state);
-    restore(&mut state, before);
-    assert_eq!(state.unused_data(&id("db")).len(), 0);
-    restore(&mut state, after);
-    assert_eq!(state.unused_data(&id("db")).len(), 1);
-}
-
-#[test]
 fn a_restore_keeps_what_an_agent_has_said_since() {
     let mut state = cluster();
     let bytes = bytes_of(&state);

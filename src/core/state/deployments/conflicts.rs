@@ -8,7 +8,8 @@ use crate::model::jobs::job::{JobSpec, SharedNetwork};
 use crate::model::name::{JobId, NetworkName};
 use crate::model::projects::ownership::ClusterName;
 use crate::state::State;
-use crate::state::volumes::{MountStorage, OlderVolume, UnusedData};
+use crate::state::format::Rule;
+use crate::state::volumes::{DataLoss, OlderVolume};
 
 /// New settings of a Compose network that is in use. An agent recreates a network only while it is
 /// empty.
@@ -37,8 +38,8 @@ impl NetworkConflict {
 pub enum ReturnConflict {
     #[error("{0}, but is in use; stop its services first: {stop}", stop = .0.stop_command())]
     Network(NetworkConflict),
-    #[error("job {0}: {1}")]
-    EmptyVolume(JobId, Box<UnusedData>),
+    #[error("{0}")]
+    EmptyVolume(Box<DataLoss>),
     #[error("{}", .0.refusal())]
     OlderVolume(Box<OlderVolume>),
 }
@@ -118,10 +119,15 @@ impl State {
         if accepts_empty {
             return None;
         }
-        jobs.iter().find_map(|job| {
-            let mut left = self.data_left_by(job).into_iter();
-            let data = left.find(|data| matches!(data.volume.new, MountStorage::Named(_)))?;
-            Some(ReturnConflict::EmptyVolume(job.id(), Box::new(data)))
+        let mut losses = jobs.iter().flat_map(|job| self.data_left_by(job));
+        losses.find(|loss| loss.bars_return).map(|loss| ReturnConflict::EmptyVolume(Box::new(loss)))
+    }
+
+    /// The name or path of the data that keeps a job from being reverted to this version.
+    pub(super) fn data_barring_revert(&self, spec: &JobSpec) -> Option<String> {
+        self.older_volume(spec).map(|older| older.left).or_else(|| {
+            let losses = self.has(Rule::DataStamps).then(|| self.data_left_by(spec))?;
+            losses.iter().find(|loss| loss.bars_return).map(|loss| loss.old.name().to_owned())
         })
     }
 }

@@ -40,7 +40,7 @@ use crate::query::admission::{changed_networks, check_writers, lost_data};
 use crate::query::jobs::job::{unplaced, warnings};
 use crate::query::jobs::start_plan;
 use crate::query::runs::warnings as workflow_warnings;
-use crate::query::volumes::{submission as volume_warnings, unused_data};
+use crate::query::volumes::{losses, submission as volume_warnings};
 use crate::query::{networks, proxies};
 use crate::server::ProxyReach;
 use crate::state::projects::policies::PolicyChange;
@@ -145,7 +145,7 @@ pub(crate) async fn plan_submission(
         }
         if let Some(first) = all.jobs.first_mut() {
             first.warnings.extend(request.removal_warnings(&state, cluster_time));
-            let losses = lost_data(&copy.caller, &state, &request.jobs).into_iter();
+            let losses = lost_data(&state, &request.jobs, &request.removes).into_iter();
             first
                 .warnings
                 .extend(losses.map(|loss| format!("{loss}; a submission needs --accept-empty")));
@@ -201,7 +201,7 @@ pub(super) async fn plan_volumes(
     check_jobs(&caller, &state, Verb::Read, &specs)?;
     keep_directory_volumes(&state, &mut specs);
     check_directories(&state, &specs)?;
-    let warnings = blocking(&context, move || lost_data(&caller, &state, &specs));
+    let warnings = blocking(&context, move || lost_data(&state, &specs, &Default::default()));
     Ok(Indexed(view.applied_index, VolumePlanReply { warnings: warnings.await? }))
 }
 
@@ -355,7 +355,7 @@ impl DryRun {
         mut said: Vec<String>,
     ) -> Result<JobPlan, Problem> {
         let id = spec.id();
-        let new_volumes = unused_data::new_volumes(&self.state, &spec);
+        let new_volumes = losses::new_volumes(&self.state, &spec);
         let reply = self.apply(command)?;
         let Reply::Job { version, .. } = reply else {
             return Err(Problem::internal("unexpected reply from the state machine (bug)"));

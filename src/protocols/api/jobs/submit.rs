@@ -14,6 +14,7 @@ use axum::{Extension, Json};
 
 use self::first_writes::FirstWrites;
 use self::propose::JobProposal;
+use crate::api::volumes::sizes::with_sizes;
 use crate::configuration::value_changes::may_read;
 use crate::control::admission::{MissingSecret, admit, keep_directory_volumes};
 use crate::control::{Caller, Context, Problem, project};
@@ -38,7 +39,7 @@ use crate::query::images::pushed;
 use crate::query::jobs::job::warnings;
 use crate::query::runs::warnings as workflow_warnings;
 use crate::query::sources::source;
-use crate::query::volumes::{submission as volume_warnings, unused_data};
+use crate::query::volumes::{losses, submission as volume_warnings};
 use crate::query::{networks, proxies};
 use crate::server::ProxyReach;
 use crate::server::alerts::read_rule_file;
@@ -284,7 +285,7 @@ fn preview(
         return Err(Problem::invalid(cycle_message(&circle)));
     }
     let mut accepted =
-        check_data(caller, state, jobs, &submission.missing, submission.accept_empty)?;
+        check_data(state, jobs, &submission.removes, &submission.missing, submission.accept_empty)?;
     check_writers(state, jobs, &submission.removes)?;
     check_networks(state, jobs, submission.is_conditional())?;
     let of_job = |job: &JobSpec| JobPreview {
@@ -296,7 +297,7 @@ fn preview(
             migrations::old_image_warnings(caller, state, job, jobs),
         ]
         .concat(),
-        new_volumes: unused_data::new_volumes(state, job),
+        new_volumes: losses::new_volumes(state, job),
     };
     Ok(jobs.iter().map(of_job).collect())
 }
@@ -345,7 +346,11 @@ pub(crate) async fn submit(
         let caller = caller.clone();
         let state = state.clone();
         let submission = submission.clone();
-        context.work.parse(bytes, move || preview(&caller, &state, &submission)).await??
+        context.work.parse(bytes, move || preview(&caller, &state, &submission)).await?
+    };
+    let previews = match previews {
+        Ok(previews) => previews,
+        Err(refusal) => return Err(with_sizes(context, &state, refusal).await),
     };
     let of_removals = submission.removal_warnings(&state, context.consensus.state_time());
     let images =

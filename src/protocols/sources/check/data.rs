@@ -4,6 +4,8 @@
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
+
 use super::{CommitTrial, is_pruned};
 use crate::control::admission::keep_directory_volumes;
 
@@ -11,12 +13,14 @@ use crate::limits::SYNC_DETAILS_KEPT;
 use crate::model::jobs::job::JobSpec;
 use crate::model::name::JobId;
 use crate::model::sources::source::{ItemKey, short_commit};
+use crate::model::volumes::volume::VolumeId;
 use crate::query::admission::lost_values;
-use crate::query::volumes::unused_data;
+use crate::query::volumes::losses;
 use crate::query::volumes::writers::new_writer_refusal;
 use crate::repository::CommitContents;
 use crate::state::State;
 use crate::state::sources::{ItemContent, WriteAction};
+use crate::state::volumes::MountStorage;
 
 impl CommitTrial {
     /// `orch run` stops the services of a changed network; a sync leaves that outage to a person.
@@ -54,13 +58,18 @@ impl CommitTrial {
             }
         }
         keep_directory_volumes(before, &mut jobs);
+        let unused = jobs.iter().filter_map(|job| {
+            Some(format!("job {}: {}", job.id(), losses::unused_in_project(before, job, &jobs)?))
+        });
         let jobs = Vec::from_iter(&jobs);
         let source = &self.source;
-        let is_owned = |job: &JobId| source.items.contains_key(&ItemKey::Job(job.name.clone()));
-        let mut losses = unused_data::of_commit(before, &jobs, &is_owned);
+        let owned = source.items.iter().filter(|(_, item)| !item.orphaned);
+        let owned = owned.filter_map(|(key, _)| Some(self.id.job(key.job_name()?)));
+        let leaving = &BTreeSet::from_iter(owned) - &jobs.iter().map(|job| job.id()).collect();
+        let losses = losses::of_submission(before, &jobs, &leaving, &BTreeSet::new());
         let mut warnings = Vec::from_iter(losses.iter().map(|(_, text)| text.clone()));
-        let of_pruned = self.pruning_warnings(before, &warnings);
-        warnings.extend(of_pruned);
+        let of_pruned = self.pruning_warnings(before, &jobs, &warnings);
+        warnings.extend(of_pruned.into_iter().chain(unused));
         warnings.truncate(SYNC_DETAILS_KEPT);
         warnings.append(&mut self.plan.warnings);
         self.plan.warnings = warnings;
@@ -102,34 +111,35 @@ impl CommitTrial {
             }
         }
         // With `--separate`, a folder's name is part of its volumes' names.
-        if source.spec.separate {
-            let owned = source.items.iter().filter(|(_, item)| !item.orphaned);
-            let owned = owned.filter_map(|(key, _)| Some(self.id.job(key.job_name()?))).collect();
-            for (job, what) in unused_data::replaced_by_commit(before, &jobs, &owned) {
-                losses.retain(|(known, _)| *known != job);
-                let remedy = "to keep the data after a rename, put the earlier name into name: of \
-                              the Compose file or the volume";
-                losses.push((job, format!("{what}; {remedy}")));
-            }
-        }
+        let remedy = if source.spec.separate {
+            "; to keep the data after a rename, put the earlier name into name: of the Compose file \
+             or the volume"
+        } else {
+            ""
+        };
         for (job, what) in losses {
-            let message = format!("{what}; to start without it: {command} --accept-empty");
+            let message = format!("{what}{remedy}; to start without it: {command} --accept-empty");
             self.plan.problems.push(contents.problem(&ItemKey::Job(job.name), message));
         }
     }
 
     /// Names the volumes that pruning leaves unused, unless one of `warnings` does.
-    fn pruning_warnings(&self, before: &State, warnings: &[String]) -> Vec<String> {
+    fn pruning_warnings(
+        &self,
+        before: &State,
+        jobs: &[&JobSpec],
+        warnings: &[String],
+    ) -> Vec<String> {
         if !self.plan.problems.is_empty() {
             // A refused job may be meant to use the volume.
             return Vec::new();
         }
         let pruned = self.plan.writes.iter().filter(|write| is_pruned(write));
-        let pruned =
-            Vec::from_iter(pruned.filter_map(|write| Some(self.id.job(write.key.job_name()?))));
+        let pruned = pruned.filter_map(|write| Some(self.id.job(write.key.job_name()?))).collect();
         let mut found = Vec::new();
-        for (volume, job) in unused_data::left_by_pruning(before, &self.state, &pruned) {
-            let name = volume.name;
+        for data in before.orphaned_data(jobs, &pruned) {
+            let MountStorage::Named(VolumeId { name, .. }) = data.storage() else { continue };
+            let job = &data.job;
             if !warnings.iter().any(|text| text.contains(&format!("volume {name} on "))) {
                 found.push(format!(
                     "job {job} is pruned, and its volume {name} keeps data that no job uses now; \

@@ -139,7 +139,7 @@ pub const RULES: &[BuiltinRule] = {
             "VolumeDropped",
             0,
             State(dropped_volumes::unused_data),
-            "a job has replaced a volume with data by an empty one",
+            "no job mounts a volume any more that an existing job has written to",
         ),
         warning(
             "VolumeMoveFailed",

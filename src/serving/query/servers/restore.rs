@@ -77,7 +77,7 @@ fn version_warnings(before: &State, after: &State) -> Vec<String> {
         {
             changed.push(id);
             let emptied = before.data_left_by(saved.spec()).into_iter();
-            volumes.extend(emptied.map(|data| format!("job {id}: {data}")));
+            volumes.extend(emptied.map(|loss| loss.to_string()));
         }
         let names = |job: &Job| BTreeSet::from_iter(job.spec().named_volumes().map(str::to_owned));
         let now = names(job);

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::unused_data::{self, TWO_APPLICATIONS, is_respelled};
+use super::losses::{self, TWO_APPLICATIONS, is_respelled};
 use super::writers::overlapping_update;
 use super::{constraints, held, records};
 use crate::model::jobs::job::{JobSpec, VolumeSource};
@@ -21,8 +21,9 @@ pub fn warnings(state: &State, spec: &JobSpec, file: &[JobSpec]) -> Vec<String> 
     let others = respelled.into_iter().chain(artifacts_in_memory(spec));
     let others = others.chain(state.older_volume(spec).map(|older| older.refusal()));
     let others = others.chain(held::read_only_warnings(state, spec));
-    let others = others.chain(unused_data::unconfirmed_warning(state, spec));
-    let others = others.chain(unused_data::unlisted_nodes(state, spec));
+    let others = others.chain(losses::unconfirmed_warning(state, spec));
+    let others = others.chain(losses::unlisted_nodes(state, spec));
+    let others = others.chain(losses::unused_in_project(state, spec, file));
     let others = others.chain(constraints::warnings(state, spec, file));
     let others = others.chain(records::warnings(state, spec));
     let others = others.chain(refused_relative_path(state, spec));
@@ -31,7 +32,7 @@ pub fn warnings(state: &State, spec: &JobSpec, file: &[JobSpec]) -> Vec<String> 
 
 /// The warnings for a restart or a rollback, which deploy a stored version again.
 pub fn of_redeployment(state: &State, spec: &JobSpec) -> Vec<String> {
-    let mut all = unused_data::left_by(state, spec);
+    let mut all = losses::of_version(state, spec);
     all.extend(overlapping_update(state, spec));
     all
 }

@@ -41,7 +41,7 @@ pub fn replace_and_restore(cluster: &Cluster) {
     orch(cluster, &format!("volume save before {saved}"));
     orch(cluster, &format!("volume restore before {saved} --node n2"));
     orch(cluster, "volume rm before --node n1 --yes");
-    for row in ["DroppedVolume", "Volume::Former", "Volume::Operation"] {
+    for row in ["Volume::Former", "Volume::Operation"] {
         wait_for_row(cluster, row);
     }
 }

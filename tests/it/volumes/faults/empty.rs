@@ -6,7 +6,7 @@ use crate::volumes::disks::BindMount;
 use crate::volumes::dropped::answering;
 
 /// The warning about a volume whose data a job no longer gets.
-const REPLACED: &str = "has data, but is replaced by";
+const UNMOUNTED: &str = "has data that no job mounts";
 
 #[test]
 #[ignore = "scripts/test --slow volume-faults"]
@@ -15,17 +15,17 @@ fn a_version_with_another_volume_or_runtime_names_the_data_that_it_leaves() {
     let shell = &site.shell;
     site.start_job("db", "db-data");
     site.write_job("db", "pg-data");
-    let warning = ["volume db-data on n1", REPLACED, "volume pg-data"];
+    let warning = ["volume db-data on n1", "has data, but is replaced by", "volume pg-data"];
     shell.run("orch plan db.yaml").ok().says(&warning);
     shell.run(&answering("no", "orch run db.yaml")).code(4).says(&warning);
     site.has_rows("db", "n1", 1000);
     shell.run("orch run db.yaml --accept-empty").ok().says(&warning);
     site.has_no_table("db");
-    shell.run("orch status db").ok().says(&warning);
+    shell.run("orch status db").ok().says(&["volume db-data on n1", UNMOUNTED]);
     site.shows("orch alert ls", "VolumeDropped");
     shell.run("orch volume use db-data --node n1; orch rollback db").ok();
     site.has_rows("db", "n1", 1000);
-    site.lacks("orch status db", REPLACED);
+    site.lacks("orch status db", "volume rm db-data");
 
     // A process gets an image, and its volume keeps its name.
     let top = site.cluster.path().display();
@@ -40,15 +40,16 @@ fn a_version_with_another_volume_or_runtime_names_the_data_that_it_leaves() {
     shell.run("orch run notes.yaml").ok();
     shell.wait(&psql(&sockets, CREATE));
     site.write_job("notes", "notes");
-    for command in ["plan notes.yaml", "run notes.yaml --accept-empty", "status notes"] {
-        shell.run(&format!("orch {command}")).ok().says(&[REPLACED, "notes --runtime process"]);
+    for command in ["plan notes.yaml", "run notes.yaml --accept-empty"] {
+        shell.run(&format!("orch {command}")).ok().says(&["volume notes of containers"]);
     }
+    shell.run("orch status notes").ok().says(&[UNMOUNTED, "--runtime process"]);
     site.has_no_table("notes");
     shell.run("orch stop notes --wait; orch volume save notes file --runtime process").ok();
     shell.run("orch volume restore notes file --runtime docker; orch start notes").ok();
     shell.run("orch volume rm notes --runtime process --yes").ok();
     site.has_rows("notes", "n1", 1000);
-    site.lacks("orch status notes", REPLACED);
+    site.lacks("orch status notes", UNMOUNTED);
 }
 
 #[test]
@@ -137,7 +138,7 @@ fn a_move_or_drain_takes_the_volume_of_an_image_along() {
 
 #[test]
 #[ignore = "scripts/test --slow volume-faults"]
-fn a_start_warns_of_an_anonymous_volume_that_was_deleted() {
+fn a_replica_waits_for_a_reset_if_its_anonymous_volume_was_deleted() {
     let site = DatabaseSite::start(&[]);
     site.start_application(IMAGE, &[("db", "/www")]);
     let volume = site.anonymous_volume();
@@ -145,7 +146,11 @@ fn a_start_warns_of_an_anonymous_volume_that_was_deleted() {
     site.shell.run("orch stop shop/db --wait").ok();
     site.shell.run(&format!("{docker} container prune --force; {docker} volume rm {volume}")).ok();
     let warning = ["anonymous volume at /www", "deleted"];
-    site.shell.run("orch start shop/db").ok().says(&warning);
+    let reset = "orch volume reset db.0:/www --node n1 -p shop";
+    site.shell.run("orch start shop/db --detach").ok();
+    site.shell.wait(&format!("orch status shop/db | grep -F '{reset}'"));
+    site.shell.run(&format!("! orch exec shop/db -- true; {reset}")).ok();
+    site.shell.wait("orch status shop/db | grep deleted");
     site.has_no_table("shop/db");
     site.shell.run("orch status shop/db").ok().says(&warning);
 }

@@ -7,6 +7,7 @@ use axum::{Extension, Json};
 use serde_json::json;
 
 use super::{needs_some, not_found};
+use crate::api::volumes::sizes::with_sizes;
 use crate::configuration::value_changes::may_read;
 use crate::control::admission::{check_identity, check_pinned_images, check_rollback};
 use crate::control::{Caller, Context, Problem, project, work_queues};
@@ -86,7 +87,11 @@ pub(super) async fn undo_release(
             }
             Ok(plan.map(|plan| describe(&caller, &state, now, &undo, &plan)))
         })
-        .await?
+        .await
+    };
+    let preview = match preview {
+        Ok(preview) => preview,
+        Err(refusal) => return Err(with_sizes(&context, &state, refusal).await.into()),
     };
     for planned in preview.as_ref().map(|preview| preview.returns.as_slice()).unwrap_or_default() {
         if let Ok(name) = planned.job.parse::<JobName>() {

@@ -12,7 +12,7 @@ use crate::model::deployments::release::{RemovalCause, RemovalStatus};
 use crate::model::jobs::dependency::topological_ranks;
 use crate::model::jobs::job::JobSpec;
 use crate::model::name::JobId;
-use crate::query::volumes::unused_data;
+use crate::query::volumes::losses;
 use crate::state::{Reply, State};
 use crate::view::deployments::release::{PlannedRemoval, ReleasePlan};
 use crate::view::jobs::plan::JobPlan;
@@ -78,7 +78,7 @@ impl DryRun {
             let id = spec.id();
             said.extend(self.job_warnings(&spec));
             let version = self.state.job(&id).map_or(0, |job| job.current().version);
-            let new_volumes = unused_data::new_volumes(original, &spec);
+            let new_volumes = losses::new_volumes(original, &spec);
             let mut plan = self.plan_version(spec, original.job(&id), version, said)?;
             plan.new_volumes = new_volumes;
             plan.changes.extend(images[index].changes.clone());

@@ -189,6 +189,7 @@ fn a_renamed_folder_waits_for_a_confirmation_before_it_starts_on_an_empty_volume
     let renamed = [
         docs.clone(),
         edited(docs.clone(), "image: a", "image: b"),
+        edited(docs.clone(), ":/d", ":/other"),
         application("my-wiki", "data"),
         application("my_wiki", "rows"),
     ];
@@ -203,8 +204,7 @@ fn a_renamed_folder_waits_for_a_confirmation_before_it_starts_on_an_empty_volume
     for harmless in [
         vec![wiki, docs.clone()],
         vec![edited(docs.clone(), "services:", "name: my_wiki\nservices:")],
-        vec![edited(docs.clone(), "data:\n", "data: { name: default.my_wiki_data }\n")],
-        vec![edited(docs, ":/d", ":/other")],
+        vec![edited(docs, "data:\n", "data: { name: default.my_wiki_data }\n")],
     ] {
         assert_eq!(trial.check(&harmless).0, "", "{harmless:?}");
     }
@@ -237,18 +237,12 @@ fn another_folder_of_the_same_name_gets_the_data_only_with_a_service_in_common()
 }
 
 #[test]
-fn a_rename_over_two_commits_waits_for_a_confirmation() {
+fn a_rename_over_two_commits_gets_a_warning() {
     let mut trial = CommitTrial::separate(&[]);
     trial.leave_data("wiki-db", "default.wiki_data");
-    let docs = [application("docs", "data")];
-    let (problems, _) = trial.check(&docs);
-    assert!(problems.contains("volume default.wiki_data"), "{problems}");
-    assert!(problems.ends_with("--accept-empty"), "{problems}");
-    let (problems, warnings) = trial.check(&[edited(application("shop", "rows"), "db:", "pg:")]);
-    assert!(problems.is_empty() && !warnings.contains("wiki"), "{problems} {warnings}");
-    let request = SyncRequest { accept_empty: true, ..SyncRequest::default() };
-    Arc::make_mut(&mut trial.source).request = Some(request);
-    assert_eq!(trial.check(&docs).0, "");
+    let (problems, warnings) = trial.check(&[application("docs", "data")]);
+    let unused = "no job uses the data in volume default.wiki_data";
+    assert!(problems.is_empty() && warnings.contains(unused), "{problems} {warnings}");
 }
 
 #[test]

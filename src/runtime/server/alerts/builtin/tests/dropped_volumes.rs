@@ -15,7 +15,7 @@ fn a_replaced_volume_fires_until_it_is_removed_also_if_its_job_is_stopped() {
     scenario.submit("db", "replicas: 1\nvolumes: ['new:d']");
     assert_eq!(
         scenario.fires("VolumeDropped").annotations["summary"],
-        "web: volume old on n1 has data, but is replaced by volume new, which starts empty"
+        "web: volume old has data that no job mounts any more"
     );
     scenario.stop();
     scenario.wait(60);

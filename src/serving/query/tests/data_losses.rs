@@ -11,11 +11,13 @@ use crate::model::jobs::allocation::{AllocReport, AllocStatus, Allocation, Healt
 use crate::model::name::JobId;
 use crate::model::nodes::node::{Node, NodeState};
 use crate::model::time::Millis;
+use crate::model::volumes::data::DataMount;
 use crate::model::volumes::volume::{VolumeId, VolumeIdentity};
 use crate::model::volumes::writers::DatabaseKind;
 use crate::planner::{PlanInputs, PlanScope, plan};
+use crate::query::admission::{check_return, lost_data};
 use crate::query::jobs::job;
-use crate::query::volumes::{submission, unused_data};
+use crate::query::volumes::{losses, submission};
 use crate::state::volumes::{
     CopyId, FoundVolume, OperationChange, OperationKind, OperationOrder, OperationSnapshot,
     OperationSource, OperationVolume, VolumeChange,
@@ -24,6 +26,7 @@ use crate::state::{Command, Stamp};
 use crate::view::next_step::next_steps;
 
 const REPLACED: &str = "has data, but is replaced by";
+const UNMOUNTED: &str = "has data that no job mounts any more";
 
 fn db() -> JobId {
     "db".parse().unwrap()
@@ -83,7 +86,8 @@ impl Cluster {
         }
     }
 
-    /// Starts or stops an allocation, as its agent would. A task with `POSTGRES_DB` has a database.
+    /// Starts or stops an allocation, as its agent would. A task with `POSTGRES_DB` has a database,
+    /// and one with `WRITES` has data in that host path.
     fn carry_out(&mut self, alloc: &Allocation) {
         let status = if alloc.is_active() { AllocStatus::Running } else { AllocStatus::Stopped };
         if status == alloc.status {
@@ -99,7 +103,9 @@ impl Cluster {
         if environment.contains_key("POSTGRES_DB") {
             databases.insert(0, DatabaseKind::PostgreSql);
         }
+        let written = environment.get("WRITES").map(|path| vec![DataMount::HostPath(path.clone())]);
         let task = TaskState {
+            data: written.into(),
             databases: databases.into(),
             started_at: Some(alloc.created_at),
             image: Some(Box::new(image)),
@@ -146,9 +152,13 @@ impl Cluster {
     }
 
     fn planned(&self, file: &str) -> String {
-        let spec = one(file, Format::Yaml);
-        let renamed = unused_data::of_new_job(&self.state, &spec, &[], &|_| true);
-        [unused_data::of_change(&self.state, &spec), renamed].concat().join("\n")
+        self.planned_with(&[file], &[])
+    }
+
+    fn planned_with(&self, files: &[&str], removes: &[&str]) -> String {
+        let jobs = Vec::from_iter(files.iter().map(|file| one(file, Format::Yaml)));
+        let removes = removes.iter().map(|name| name.parse().unwrap()).collect();
+        lost_data(&self.state, &jobs, &removes).join("\n")
     }
 
     fn status_warnings(&self) -> String {
@@ -157,7 +167,7 @@ impl Cluster {
     }
 
     fn has_dropped(&self) -> bool {
-        self.state.jobs_with_dropped_volumes().next().is_some()
+        !self.state.unmounted_data(|_| true).is_empty()
     }
 }
 
@@ -181,12 +191,13 @@ fn each_kind_of_empty_replacement_is_named_in_the_plan_and_in_the_status() {
         (with("{ source: new, target: /pg, volume: { external: true } }"), "volume new, which may"),
     ] {
         let mut cluster = Cluster::running(&with("'data:/pg'"));
-        let expected = format!(" on n0 {REPLACED} {replacement}");
         let planned = cluster.planned(&next);
-        assert!(planned.starts_with("job db: volume data"), "{next}: {planned}");
-        assert!(planned.contains(&expected), "{next}: {planned}");
+        assert!(planned.starts_with("job db: volume data on n0 ("), "{next}: {planned}");
+        assert!(planned.contains("last written by db"), "{planned}");
+        assert!(planned.contains(replacement), "{next}: {planned}");
         cluster.submit(&next);
-        assert!(cluster.status_warnings().contains(&expected), "{next}");
+        // The driver's volume has the same name.
+        assert_eq!(cluster.status_warnings().contains(UNMOUNTED), !next.contains("nfs"), "{next}");
     }
 }
 
@@ -196,15 +207,14 @@ fn a_change_that_leaves_no_data_for_an_empty_volume_gets_no_warning() {
     for (first, next) in [
         (cache("old"), cache("new")),
         (with("'data:/d'"), with("'data:/d', 'new:/n'")),
-        (with("'data:/d', 'logs:/l'"), with("'data:/d'")),
-        (with("'data:/d'"), service("db", "image: 'a:1', tmpfs: /tmp")),
+        (with("'data:/d', 'logs:/l:ro'"), with("'data:/d'")),
+        (with("'data:/d'"), with("'data:/d:ro'")),
+        (with("'/srv/nfs:/d'"), with("")),
         (with("'data:/d'"), with("'restored:/d', 'new:/n'")),
     ] {
         let mut cluster = Cluster::running(&first);
         cluster.restore_copy("restored", "n0");
         assert_eq!(cluster.planned(&next), "", "{next}");
-        cluster.submit(&next);
-        assert!(!cluster.has_dropped(), "{next}");
     }
     let mut cluster = Cluster::running(&service("db", "image: 'a:1'"));
     cluster.submit(&with("'unused:/d'"));
@@ -212,35 +222,53 @@ fn a_change_that_leaves_no_data_for_an_empty_volume_gets_no_warning() {
 }
 
 #[test]
+fn written_data_that_nothing_replaces_needs_consent_in_a_submission_but_not_in_a_return() {
+    let file = |mount: &str| {
+        service(
+            "db",
+            &format!("image: 'a:1', environment: {{ WRITES: /srv/d }}, volumes: [{mount}]"),
+        )
+    };
+    for (mount, data) in [("'data:/d'", "volume data on n0"), ("'/srv/d:/d'", "/srv/d on n0")] {
+        let cluster = Cluster::running(&file(mount));
+        let planned = cluster.planned(&file(""));
+        assert!(planned.contains(data), "{planned}");
+        assert!(planned.ends_with("has data, but is no longer mounted"), "{planned}");
+        for (earlier, is_refused) in
+            [("", false), (&*mount.replace(":/d", ":/e"), false), ("'/srv/other:/d'", true)]
+        {
+            let checked =
+                check_return(&cluster.state, &[&one(&file(earlier), Format::Yaml)], false);
+            assert_eq!(checked.is_err(), is_refused, "{mount} {earlier}");
+        }
+    }
+}
+
+#[test]
+fn a_failed_version_is_not_reverted_to_one_without_the_data_that_it_has_written() {
+    let mut cluster = Cluster::running(&with("'/srv/d:/d'"));
+    cluster.deploy(&with("'data:/d'").replace("min_healthy: 0s", "min_healthy: 1m"));
+    let deployment = *cluster.state.job(&db()).unwrap().deployments.last().unwrap();
+    cluster.apply(Command::FailDeployment { deployment, reason: "unhealthy".into(), revert: true });
+    assert_eq!(cluster.state.job(&db()).unwrap().current().version, 2);
+}
+
+#[test]
 fn the_warning_outlasts_versions_and_a_purge_until_the_old_volume_is_removed() {
     let mut cluster = Cluster::running(&with("'data:/d'"));
     cluster.submit(&with("'typo:/d'"));
+    assert!(cluster.planned(&with("'new:/d'")).contains("volume data on n0"));
     cluster.deploy(&with("'new:/d'"));
     for _ in 0..=crate::model::limits::JOB_VERSIONS_KEPT {
         cluster.apply(Command::RestartJob { job: db() });
     }
     cluster.purge_db();
     cluster.deploy(&with("'new:/d'"));
-    let expected = "volume data on n0 has data, but is replaced by volume new, which starts empty; \
-        to keep the data, mount the old volume again, or stop the new version and copy it: orch \
-        volume save data FILE, then: orch volume restore new FILE; if the data is no longer needed \
-        there: orch volume rm data --node n0";
-    assert!(cluster.status_warnings().contains(expected), "{}", cluster.status_warnings());
+    let expected =
+        format!("{UNMOUNTED}; mount it again, or delete it: orch volume rm data -p default");
+    assert!(cluster.status_warnings().contains(&expected), "{}", cluster.status_warnings());
     cluster.remove_copy("data");
     assert!(!cluster.has_dropped());
-}
-
-#[test]
-fn a_rollback_ends_the_warning_or_causes_one() {
-    let mut cluster = Cluster::running(&with("'data:/d'"));
-    cluster.deploy(&with("'new:/d'"));
-    assert!(cluster.has_dropped());
-    cluster.apply(Command::RollbackJob { job: db(), to: Some(1) });
-    assert!(!cluster.has_dropped());
-    cluster.converge();
-    cluster.remove_copy("new");
-    cluster.apply(Command::RollbackJob { job: db(), to: Some(2) });
-    assert!(cluster.status_warnings().contains(REPLACED));
 }
 
 #[test]
@@ -248,7 +276,7 @@ fn another_service_that_writes_to_the_old_volume_ends_the_warning_and_a_reader_d
     let mut cluster = Cluster::running(&with("'data:/d'"));
     cluster.deploy(&with("'new:/d'"));
     cluster.deploy(&service("reader", "image: 'a:1', volumes: ['data:/d:ro']"));
-    assert!(cluster.status_warnings().contains(REPLACED));
+    assert!(cluster.status_warnings().contains(UNMOUNTED));
     cluster.deploy(&service("archive", "image: 'a:1', volumes: ['data:/d']"));
     assert!(!cluster.has_dropped());
 }
@@ -259,23 +287,20 @@ fn a_job_that_was_purged_is_compared_with_the_records_of_volumes() {
     cluster.purge_db();
     let planned = cluster.planned(&with("'store_db:/d', 'store_files:/f'"));
     for name in ["db", "files"] {
-        let expected = format!("volume shop_{name} on n0 {REPLACED} volume store_{name},");
+        let expected = format!("volume shop_{name} on n0 (");
         assert!(planned.contains(&expected), "{planned}");
     }
     assert_eq!(cluster.planned(&service("other", "image: 'b:1', volumes: ['own:/d']")), "");
 }
 
 #[test]
-fn an_anonymous_volume_that_a_named_one_replaces_is_reported_until_its_removal() {
+fn an_anonymous_volume_that_a_named_one_replaces_is_named_in_the_plan() {
     let compose = "image: 'a:1', legacy_environment: compose";
-    let mut cluster = Cluster::running(&service("db", compose));
-    cluster.deploy(&service("db", &format!("{compose}, volumes: ['data:/pg']")));
-    let expected = format!("the anonymous volume at /pg on n0 {REPLACED} volume data");
-    assert!(cluster.status_warnings().contains(&expected), "{}", cluster.status_warnings());
-    cluster.apply(
-        VolumeChange::AnonymousRemoved { job: db(), replica: 0, target: "/pg".into() }.into(),
-    );
-    assert!(!cluster.has_dropped());
+    let cluster = Cluster::running(&service("db", compose));
+    let planned = cluster.planned(&service("db", &format!("{compose}, volumes: ['data:/pg']")));
+    let expected =
+        "the anonymous volume at /pg on n0 may have data, but is replaced by volume data";
+    assert!(planned.contains(expected), "{planned}");
 }
 
 #[test]
@@ -309,7 +334,7 @@ fn another_data_directory_of_a_database_is_named_in_the_plan() {
 fn only_a_volume_that_an_agent_would_create_is_new() {
     let cluster = Cluster::running(&with("'data:/d'"));
     let next = with("'data:/d', 'new:/n', { source: x, target: /x, volume: { external: true } }");
-    assert_eq!(unused_data::new_volumes(&cluster.state, &one(&next, Format::Yaml)), ["new"]);
+    assert_eq!(losses::new_volumes(&cluster.state, &one(&next, Format::Yaml)), ["new"]);
 }
 
 #[test]
@@ -342,7 +367,7 @@ fn a_respelled_volume_with_data_gets_one_warning() {
     let cluster = Cluster::running(&file("a_b_data"));
     let spec = one(&file("a-b_data"), Format::Yaml);
     let mut all = submission::warnings(&cluster.state, &spec, &[]);
-    all.extend(unused_data::of_change(&cluster.state, &spec));
+    all.extend(lost_data(&cluster.state, &[spec], &Default::default()));
     assert_eq!(all.len(), 1, "{all:?}");
     assert!(all[0].contains(REPLACED) && all[0].contains("two applications"), "{all:?}");
 }
@@ -360,83 +385,47 @@ fn a_constraint_for_the_node_of_a_spare_copy_leads_to_a_choice_and_not_to_a_move
 }
 
 #[test]
-fn a_job_that_is_renamed_with_its_volume_is_warned_and_a_second_database_is_not() {
-    let renamed = service("db", "image: 'docker.io/a:2', volumes: ['new:/d']");
+fn a_submission_that_orphans_data_and_creates_a_volume_needs_consent() {
+    for kind in ["replicas: 1", "per: node"] {
+        let old = service("old", "image: 'a:1', volumes: ['data:/d']").replace("replicas: 1", kind);
+        let cluster = Cluster::running(&old.replace("update: { min_healthy: 0s }, ", ""));
+        let renamed = service("db", "image: 'b:1', volumes: ['new:/e']");
+        assert_eq!(cluster.planned(&renamed), "");
+        let planned = cluster.planned_with(&[&renamed], &["old"]);
+        assert!(planned.starts_with("job db: volume data on n0 ("), "{kind}: {planned}");
+        assert!(
+            planned.ends_with("with job old, and this job gets volume new, which starts empty")
+        );
+        for other in ["", "'new:/d:ro'", "'new:/d', 'data:/e'"] {
+            assert_eq!(cluster.planned_with(&[&with(other)], &["old"]), "", "{other}");
+        }
+    }
+}
+
+#[test]
+fn a_new_volume_beside_the_data_of_a_stopped_job_gets_a_warning() {
+    let renamed = one(&with("'new:/d'"), Format::Yaml);
+    let warnings = |cluster: &Cluster| submission::warnings(&cluster.state, &renamed, &[]).concat();
     for purge in [false, true] {
         let mut cluster = Cluster::running(&service("old", "image: 'a:1', volumes: ['data:/d']"));
-        assert_eq!(cluster.planned(&renamed), "");
+        assert_eq!(warnings(&cluster), "");
         cluster.apply(Command::StopJob { job: "old".parse().unwrap(), purge });
         cluster.converge();
-        for other in ["'new:/e'", "'new:/d:ro'", "'data:/d'", "'new:/d', 'data:/e'"] {
-            assert_eq!(cluster.planned(&with(other)), "", "{other}");
-        }
-        let expected = format!(
-            "volume data on n0 {REPLACED} volume new, which starts empty; this job may be old under"
-        );
-        assert!(cluster.planned(&renamed).contains(&expected), "{}", cluster.planned(&renamed));
-        cluster.deploy(&renamed);
-        assert!(cluster.status_warnings().contains(&expected));
-        assert_eq!(cluster.planned(&service("third", "image: 'a:1', volumes: ['own:/d']")), "");
-        for change in [
-            Command::RestartJob { job: db() },
-            Command::RollbackJob { job: db(), to: Some(1) },
-            Command::StopJob { job: db(), purge: false },
-        ] {
-            cluster.apply(change);
-            assert!(cluster.status_warnings().contains(&expected));
-        }
-        cluster.deploy(&renamed);
-        assert!(cluster.has_dropped());
-        cluster.remove_copy("data");
+        assert!(warnings(&cluster).contains("no job uses the data in volume data on n0"));
         assert!(!cluster.has_dropped());
     }
 }
 
 #[test]
-fn a_system_job_that_is_renamed_with_its_volume_is_warned() {
-    let each = |name: &str, volume: &str| {
-        format!(
-            "{{ job: {name}, per: node, shutdown_delay: 0s, image: 'a:1', \
-             volumes: ['{volume}:/d'] }}"
-        )
-    };
-    for purge in [false, true] {
-        let mut cluster = Cluster::running(&each("old", "data"));
-        cluster.deploy(&each("other", "full"));
-        assert_eq!(cluster.planned(&each("db", "new")), "");
-        cluster.apply(Command::StopJob { job: "old".parse().unwrap(), purge });
-        cluster.converge();
-        assert_eq!(cluster.planned(&each("db", "full")), "");
-        let expected = format!("volume data on n0 {REPLACED} volume new");
-        assert!(cluster.planned(&each("db", "new")).contains(&expected));
-        cluster.deploy(&each("db", "new"));
-        assert!(cluster.status_warnings().contains(&expected));
+fn a_renamed_compose_service_is_compared_with_its_orphan_also_if_that_continues_to_run() {
+    let first = compose_service("db", "", "'data:/pg'");
+    let second = compose_service("pg", "", "'new:/pg'");
+    let cluster = Cluster::running(&first);
+    assert!(cluster.planned(&second).contains("stays with job db"));
+    assert_eq!(cluster.planned_with(&[&first, &second], &[]), "");
+    for other in [second.replace("a:1", "b:1"), second.replace(":/pg", ":/other")] {
+        assert_eq!(cluster.planned(&other), "", "{other}");
     }
-}
-
-#[test]
-fn a_compose_service_is_compared_with_orphans_and_with_its_namesake_in_another_project() {
-    let file = |name: &str, volume: &str, keys: &str| {
-        let usual = format!("image: 'a:1', legacy_environment: compose, volumes: ['{volume}:/pg']");
-        service(name, &format!("{usual}, {keys}"))
-    };
-    let first = file("db", "data", "");
-    let mut cluster = Cluster::running(&first);
-    let second = file("pg", "new", "");
-    assert!(cluster.planned(&second).contains(REPLACED));
-    let both = [&first, &second].map(|text| one(text, Format::Yaml));
-    assert!(unused_data::of_new_job(&cluster.state, &both[1], &both, &|_| true).is_empty());
-
-    let moved = file("db", "store_data", "project: store");
-    assert_eq!(cluster.planned(&moved), "");
-    cluster.purge_db();
-    assert!(cluster.planned(&moved).contains("run the file with --project default"));
-    let spec = one(&moved, Format::Yaml);
-    assert!(unused_data::of_new_job(&cluster.state, &spec, &[], &|_| false).is_empty());
-    let unrelated = file("db", "blog_data", "project: blog, environment: { NAME: blog }");
-    assert_eq!(cluster.planned(&unrelated), "");
-    cluster.submit(&moved);
-    assert!(!cluster.has_dropped());
 }
 
 #[test]
@@ -445,14 +434,14 @@ fn the_replaced_volume_of_a_system_job_is_named() {
         format!("{{ job: db, per: node, shutdown_delay: 0s, image: 'a:1', volumes: ['{mount}'] }}")
     };
     let mut cluster = Cluster::running(&file("data:/d"));
-    let expected = format!("volume data on n0 {REPLACED}");
-    assert!(cluster.planned(&file("/srv/d:/d")).contains(&expected));
-    assert!(cluster.planned(&file("new:/d")).contains(&expected));
+    let expected = "volume data on n0 (";
+    assert!(cluster.planned(&file("/srv/d:/d")).contains(expected));
+    assert!(cluster.planned(&file("new:/d")).contains(expected));
     cluster.deploy(&file("new:/d"));
-    assert!(cluster.status_warnings().contains(&expected));
+    assert!(cluster.status_warnings().contains(expected));
     assert_eq!(cluster.planned(&file("data:/d")), "");
     cluster.purge_db();
-    assert!(cluster.planned(&file("third:/d")).contains(&expected));
+    assert!(cluster.planned(&file("third:/d")).contains(expected));
 }
 
 #[test]
@@ -461,7 +450,6 @@ fn a_host_path_that_becomes_an_empty_volume_is_named_in_the_plan() {
     let next = with("'data:/d'");
     let expected = "the host path /srv/d on n0 may have data, but is replaced by volume data";
     assert!(cluster.planned(&next).contains(expected), "{}", cluster.planned(&next));
-    assert_eq!(cluster.planned(&with("'data:/d', '/srv/d:/old'")), "");
     cluster.restore_copy("data", "n0");
     assert_eq!(cluster.planned(&next), "");
 }
@@ -476,52 +464,12 @@ fn a_host_path_that_is_replaced_by_another_is_named_once_the_job_has_run() {
     for part in ["/srv/one/data on n0", "by the host path /srv/two/data", "--send-files"] {
         assert!(planned.contains(part), "{planned}");
     }
-    for harmless in ["'/srv/one:/d'", "'/srv/two/data:/d/data:ro'", "'/srv/two/data:/e'"] {
+    for harmless in ["'/srv/one:/d'", "'/srv/two/data:/e'"] {
         assert_eq!(cluster.planned(&file(harmless)), "", "{harmless}");
     }
     let mut without_nodes = Cluster::new(0);
     without_nodes.deploy(&first);
     assert_eq!(without_nodes.planned(&second), "");
-}
-
-#[test]
-fn a_commit_that_renames_a_separate_application_names_its_volume() {
-    let file = |name: &str| {
-        let keys = format!("legacy_environment: compose, volumes: ['default.{name}_data:/pg']");
-        service(&format!("{name}-db"), &format!("image: 'a:1', {keys}"))
-    };
-    let cluster = Cluster::running(&file("wiki"));
-    let [wiki, docs] = ["wiki", "docs"].map(|name| one(&file(name), Format::Yaml));
-    let is_owned = |job: &JobId| *job == wiki.id();
-    let renamed = unused_data::of_commit(&cluster.state, &[&docs], &is_owned).remove(0).1;
-    assert!(renamed.contains(&format!("volume default.wiki_data on n0 {REPLACED}")), "{renamed}");
-    assert!(unused_data::of_commit(&cluster.state, &[&wiki, &docs], &is_owned).is_empty());
-    assert!(unused_data::of_commit(&cluster.state, &[&docs], &|_| false).is_empty());
-}
-
-#[test]
-fn of_several_left_volumes_the_one_that_leaves_now_is_named_or_else_all() {
-    let file = |name: &str| {
-        let keys = "image: 'a:1', legacy_environment: compose, labels: { compose.service: db }";
-        service(&format!("{name}-db"), &format!("{keys}, volumes: ['default.{name}_data:/pg']"))
-    };
-    let stop = |cluster: &mut Cluster, job: &str| {
-        cluster.apply(Command::StopJob { job: job.parse().unwrap(), purge: false });
-        cluster.converge();
-    };
-    let mut cluster = Cluster::running(&file("k2"));
-    cluster.deploy(&file("k1"));
-    stop(&mut cluster, "k1-db");
-    let planned = cluster.planned(&file("k3"));
-    assert!(planned.contains("may be k2-db") && !planned.contains("k1"), "{planned}");
-
-    stop(&mut cluster, "k2-db");
-    let both = "may replace volume default.k1_data or volume default.k2_data";
-    let planned = cluster.planned(&file("k3"));
-    assert!(planned.contains(both) && !planned.contains("volume rm"), "{planned}");
-    cluster.deploy(&file("k3"));
-    let kept = cluster.state.unused_data(&"k3-db".parse().unwrap());
-    assert!(kept.len() == 1 && kept[0].to_string().contains(both), "{kept:?}");
 }
 
 #[test]
@@ -531,13 +479,9 @@ fn a_renamed_application_leaves_its_anonymous_volumes_behind() {
         service(&format!("{name}-{key}"), &format!("image: 'a:1', {keys}"))
     };
     let cluster = Cluster::running(&file("wiki", "db"));
-    let owned = ["wiki-db".parse::<JobId>().unwrap()].into();
-    for (name, key, is_left) in
-        [("docs", "db", true), ("wiki", "db", false), ("docs", "web", false)]
-    {
-        let spec = one(&file(name, key), Format::Yaml);
-        let found = unused_data::replaced_by_commit(&cluster.state, &[&spec], &owned);
-        assert_eq!(found.len(), usize::from(is_left), "{name}-{key}");
+    for (key, is_left) in [("db", true), ("web", false)] {
+        let planned = cluster.planned_with(&[&file("docs", key)], &["wiki-db"]);
+        assert_eq!(planned.contains("the anonymous volume at /pg on n0"), is_left, "{planned}");
     }
 }
 
@@ -560,20 +504,6 @@ fn a_new_volume_names_the_node_that_is_down_since_a_restore() {
         reason: "no heartbeat".into(),
     });
     assert!(planned(&cluster).contains("volume data starts empty, but may have data on n0"));
-}
-
-#[test]
-fn a_dropped_anonymous_volume_stays_on_its_node_when_its_replica_leaves() {
-    let compose = "image: 'a:1', legacy_environment: compose";
-    let mut cluster = Cluster::running(&service("db", compose));
-    let keys = format!("{compose}, tmpfs: /pg, volumes: [{{ type: volume, target: /x }}]");
-    cluster.deploy(&service("db", &keys));
-    cluster.add_node("n1");
-    cluster.apply(Command::DrainNode { node: "n0".parse().unwrap(), deadline: None });
-    cluster.converge();
-    assert_eq!(cluster.state.job(&db()).unwrap().volume_nodes[&0].as_str(), "n1");
-    assert!(cluster.status_warnings().contains(&format!("volume at /pg on n0 {REPLACED}")));
-    assert_eq!(cluster.state.dropped_volume_node(&db(), 0, "/pg").unwrap().as_str(), "n0");
 }
 
 #[test]
