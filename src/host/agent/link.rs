@@ -24,7 +24,7 @@ use self::outbox::Outbox;
 use super::event::Event;
 use super::images::ImagePrefetch;
 use super::logs::store::TaskLogStore;
-use super::networks::overlay::ClusterNetwork;
+use super::networks::overlay::{ClusterNetwork, LeaderAnswer};
 use super::sessions::session;
 use super::store::{AgentIdentity, AgentStore};
 use super::tasks::launch_spec::TaskOwner;
@@ -356,6 +356,13 @@ impl LeaderLink {
                 Millis(u64::try_from(last_contact.elapsed().as_millis()).unwrap_or(u64::MAX));
             self.notify(converge::Event::Disconnected { silent_for }).await;
         }
+        self.network.answer.send_modify(|answer| {
+            *answer = match (end, *answer) {
+                (StreamEnd::Cloned(..), _) | (_, LeaderAnswer::Clone) => LeaderAnswer::Clone,
+                (StreamEnd::Refused(_), _) => LeaderAnswer::NoClone,
+                _ => LeaderAnswer::Pending,
+            }
+        });
         if let StreamEnd::Cloned(verdict, _) = end {
             self.verdict = *verdict;
             self.notify(converge::Event::RefusedAsClone).await;
@@ -455,6 +462,7 @@ impl LeaderLink {
         tracing::info!(server = address, term = first.term, "node registered with the leader");
         self.registered.cancel();
         self.verdict = CloneVerdict::None;
+        self.network.answer.send_replace(LeaderAnswer::NoClone);
         let mut line = LeaderStream {
             client,
             to_leader,

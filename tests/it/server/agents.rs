@@ -3,20 +3,24 @@
 use std::time::Duration;
 
 use orch::model::jobs::allocation::AllocStatus;
+use orch::model::jobs::job::{VolumeMount, VolumeSource};
 use orch::model::name::{JobId, NodeName};
 use orch::model::nodes::node::NodeState;
-use orch::model::time::Millis;
+use orch::model::time::{Millis, Timestamp};
+use orch::model::volumes::stamp::{DataStamp, FoundStamp};
+use orch::model::volumes::volume::{VolumeId, VolumeIdentity};
 use orch::rpc::v1;
 use orch::rpc::v1::agents_client::AgentsClient;
 use orch::rpc::v1::{from_agent, to_agent};
 use orch::server::{AgentUsage, Config};
 use orch::state::Command;
 use orch::state::machine::codec;
-use tonic::Code;
+use orch::state::volumes::{FoundVolume, VolumeChange, VolumeListing};
 use tonic::transport::Endpoint;
+use tonic::{Code, Status};
 
 use super::fake_agent::{self, FakeAgent, hello, node, running};
-use super::{Member, cluster, config, one, within};
+use super::{Member, cluster, config, job, one, within};
 
 fn web() -> JobId {
     "web".parse().unwrap()
@@ -264,6 +268,66 @@ async fn a_second_stream_of_an_agent_takes_the_place_of_a_silent_one() {
     let status = FakeAgent::attach(&server.addr, &other).await.err().unwrap();
     assert_eq!(status.code(), Code::AlreadyExists);
     assert!(status.message().contains("--name"), "{status:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_original_displaces_a_clone_with_an_older_stamp_that_has_connected_first() {
+    let server = one(Config { heartbeat: Millis(500), ..config() }).await;
+    let n1 = node("n1");
+    let mut clone = FakeAgent::attach(&server.addr, &n1).await.unwrap();
+    let to = clone.to.clone();
+    let heartbeats = tokio::spawn(async move {
+        for sequence in 1..u64::MAX {
+            let beat = from_agent::Message::Heartbeat(v1::Heartbeat { sequence, stats: None });
+            let _ = to.send(v1::FromAgent { message: Some(beat) }).await;
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    });
+    let mut spec = job(1);
+    let source = VolumeSource::Named("data".into());
+    spec.tasks[0].volumes.push(VolumeMount { source, target: "d".into(), read_only: false });
+    server.propose(Command::SubmitJob { spec: spec.into(), if_version: None }).await;
+    let state = server.state(|state| state.allocs().next().is_some()).await;
+    let sequence = clone.report(&[running(&state.assignments(&n1.name)[0])]).await;
+    clone.acknowledged(sequence).await;
+
+    let list = async |stamp: &DataStamp| {
+        let volume = FoundVolume {
+            id: VolumeId { name: "data".into(), is_process: true },
+            number: 0,
+            project: web().project,
+            identity: VolumeIdentity::assigned("1"),
+            size: None,
+            has_driver: false,
+            sent_to: None,
+            mark: None,
+            stamp: Some(FoundStamp::Stamp(stamp.clone())),
+        };
+        let listing = VolumeListing {
+            node: n1.name.clone(),
+            agent_id: n1.agent_id,
+            since: server.state(|_| true).await.stamp().index,
+            has_containers: false,
+            has_processes: true,
+            volumes: vec![volume],
+            host_paths: Vec::new(),
+        };
+        server.propose(VolumeChange::Listed(listing).into()).await;
+    };
+    let original = async || {
+        let hello = v1::Hello { verdict: v1::CloneVerdict::None.into(), ..hello(&n1) };
+        let mut client = fake_agent::client(&server.addr).await;
+        fake_agent::open(&mut client, from_agent::Message::Hello(hello)).await
+    };
+    let verdict = |status: Status| status.metadata().get(orch::rpc::CLONE_VERDICT).cloned();
+    let older = DataStamp::begin(None, 1, Timestamp(1));
+    list(&DataStamp::begin(Some(&older), 2, Timestamp(2))).await;
+    let refusal = original().await.err().unwrap();
+    assert_eq!(verdict(refusal).unwrap(), v1::CloneVerdict::Second.as_str_name());
+    list(&older).await;
+    let _admitted = original().await.unwrap();
+    assert_eq!(verdict(clone.end().await).unwrap(), v1::CloneVerdict::Outdated.as_str_name());
+    heartbeats.abort();
 }
 
 #[tokio::test(flavor = "multi_thread")]

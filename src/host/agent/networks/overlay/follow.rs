@@ -205,7 +205,14 @@ impl NetworkFollower {
             for _ in 0..2 {
                 let Some(server) = next.take() else { break };
                 term = u64::max(term, *self.handle.term.borrow());
-                let Err(status) = self.follow_server(&server, &mut term).await else { break };
+                let stream = self.follow_server(&server, &mut term);
+                let Some(end) = self.handle.unless_cloned(stream).await else {
+                    if let Err(error) = self.on_node(NodeNetwork::withdraw).await {
+                        tracing::warn!(%error, "can't remove the tunnel of a cloned host");
+                    }
+                    break;
+                };
+                let Err(status) = end else { break };
                 tracing::debug!(
                     server,
                     why = status.message(),

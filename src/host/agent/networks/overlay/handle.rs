@@ -27,6 +27,16 @@ pub(super) enum DataPath {
     Failed(String),
 }
 
+/// What the leader has last answered on the agent stream. Only that stream shows a cloned host.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum LeaderAnswer {
+    #[default]
+    Pending,
+    /// Also a refusal for another reason, since a revoked node has to discard its keys.
+    NoClone,
+    Clone,
+}
+
 /// The node's cluster networks. Clones refer to the same.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ClusterNetwork {
@@ -35,6 +45,7 @@ pub(crate) struct ClusterNetwork {
     pub(crate) range: watch::Sender<Option<NetworkRange>>,
     /// The highest term of a leader that the agent has followed, also before its restart.
     pub(crate) term: watch::Sender<u64>,
+    pub(crate) answer: watch::Sender<LeaderAnswer>,
     /// Why the engine's containers can't take part.
     pub(crate) engine_problem: watch::Sender<Option<&'static str>>,
     /// The warnings about running members, with their addresses.
@@ -59,6 +70,19 @@ impl Drop for AddressClaim {
 }
 
 impl ClusterNetwork {
+    /// Runs a stream to the leader once that has answered; none as soon as this host is a clone.
+    pub(super) async fn unless_cloned<T>(&self, stream: impl Future<Output = T>) -> Option<T> {
+        let mut answer = self.answer.subscribe();
+        drop(answer.wait_for(|answer| *answer != LeaderAnswer::Pending).await);
+        let refusal =
+            async { drop(answer.wait_for(|answer| *answer == LeaderAnswer::Clone).await) };
+        tokio::select! {
+            biased;
+            () = refusal => None,
+            end = stream => Some(end),
+        }
+    }
+
     /// Reports to the leader that a command uses its address.
     pub(crate) fn claim(&self, id: AllocId) -> AddressClaim {
         self.commands.send_if_modified(|all| all.insert(id));
@@ -118,5 +142,32 @@ impl ClusterNetwork {
                 "timed out waiting for the leader to publish {address}"
             )))
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+    use std::pin::pin;
+
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[test]
+    fn a_stream_waits_for_the_leaders_answer_and_ends_on_a_clone() {
+        let network = ClusterNetwork::default();
+        let connect = || network.unless_cloned(ready(())).now_or_never();
+        assert_eq!(connect(), None);
+        network.answer.send_replace(LeaderAnswer::NoClone);
+        assert_eq!(connect(), Some(Some(())));
+
+        let mut open = pin!(network.unless_cloned(pending::<()>()));
+        assert_eq!(open.as_mut().now_or_never(), None);
+        network.answer.send_replace(LeaderAnswer::Pending);
+        assert_eq!(open.as_mut().now_or_never(), None, "it outlasts an agent stream");
+        network.answer.send_replace(LeaderAnswer::Clone);
+        assert_eq!(open.now_or_never(), Some(None));
+        assert_eq!(connect(), Some(None));
     }
 }

@@ -13,5 +13,5 @@ mod node;
 mod saved;
 
 pub(crate) use self::follow::NetworkFollower;
-pub(crate) use self::handle::ClusterNetwork;
+pub(crate) use self::handle::{ClusterNetwork, LeaderAnswer};
 pub(crate) use self::node::open_saved_tunnel;

@@ -314,6 +314,13 @@ impl NodeNetwork {
         Ok(())
     }
 
+    /// Takes a cloned host off the networks until its next update. Peers answer to the last address
+    /// that has used a key, so its tunnel would get the traffic of the original.
+    pub(super) fn withdraw(&mut self) -> io::Result<()> {
+        self.topology = None;
+        self.uninstall()
+    }
+
     /// Removes the data path and the file.
     pub(super) fn uninstall(&mut self) -> io::Result<()> {
         if self.overlay.take().is_some() {
