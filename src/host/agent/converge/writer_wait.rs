@@ -139,13 +139,15 @@ fn message(own: &MountWriter<'_>, other: &MountWriter<'_>, conflict: &WriterConf
 
 fn remedy(own: &MountWriter<'_>, other: &MountWriter<'_>) -> String {
     let holder = &other.alloc.assignment.spec;
+    let is_process = own.mount.directory.volume.is_process;
+    let read_only = if is_process { "" } else { "; or mount the volume read-only" };
     if own.is_same_replica(other) {
         "update it with strategy: rolling and order: stop-first".to_owned()
     } else if own.is_same_job(other) {
         "give each replica its own copy with per_replica: true".to_owned()
     } else if holder.project == own.alloc.assignment.spec.project {
-        format!("stop it first: orch stop {}; or mount the volume read-only", holder.id())
+        format!("stop it first: orch stop {}{read_only}", holder.id())
     } else {
-        "use another volume, or mount this one read-only".to_owned()
+        format!("use another volume{read_only}")
     }
 }

@@ -5,10 +5,11 @@
 //! - A database, or a copy with `writers: exclusive`, has one holder among the services: the
 //!   allocation that writes to it, or else the last one that did, while that is about to restart or
 //!   to be replaced. A batch job that runs the command of a service counts as one beside it.
+//! - Any other batch job gets a service's database read-only, or as a process waits for its end.
 //!
 //! The holder follows from the recorded tasks, so a restart of the agent changes nothing. An
 //! allocation gets all its copies or none, so that two never wait for each other. `scans` finds the
-//! databases, and `sharing` decides about services that run side by side by then. Start at
+//! databases, and `sharing` stops all but the first of the services that run on one by then. Start at
 //! `AllocReconciler::update_wait`.
 
 use super::alloc::Alloc;
@@ -108,6 +109,17 @@ impl MountWriter<'_> {
             && self.mount.task.has_same_command(other.mount.task)
     }
 
+    /// Whether this is a batch job's process, which can't get the database of that service read-only
+    /// as a container does.
+    fn lacks_read_only_mount(&self, other: &MountWriter<'_>) -> bool {
+        let own = &self.alloc.assignment;
+        self.mount.directory.volume.is_process
+            && self.alloc.is_batch()
+            && own.grant.mesos_task.is_none()
+            && other.can_hold()
+            && self.policy_beside(other) != WriterPolicy::Many
+    }
+
     /// Whether the other task has to end before this one starts, whatever is in the copy.
     fn follows(&self, other: &MountWriter<'_>) -> bool {
         let is_allowed = self.mount.policy == WriterPolicy::Many
@@ -131,7 +143,7 @@ impl MountWriter<'_> {
 
     /// Whether the task was in its first start at that time, or had only just begun and had passed no
     /// check.
-    pub(super) fn is_new(&self, at: Timestamp) -> bool {
+    fn is_new(&self, at: Timestamp) -> bool {
         let state = &self.task.state;
         let mut checks = state.liveness.iter().chain(&state.readiness);
         if state.restarts > 0 || checks.any(|check| check.passing && check.since <= at) {
@@ -233,16 +245,20 @@ impl AllocReconciler {
         };
         // An earlier service has left the directory empty, so its replacement will too.
         let stays_empty = !own.alloc.writer.has_new_copy && others.iter().any(has_ended);
-        others.retain(|other| own.competes_with(other) && self.holds(other, own.alloc, now));
+        others.retain(|other| {
+            (own.competes_with(other) || own.lacks_read_only_mount(other))
+                && self.holds(other, own.alloc, now)
+        });
         others.iter().find_map(|other| {
             let directory = own.mount.directory.shared_with(&other.mount.directory)?;
+            let competes = own.competes_with(other);
             let conflict = match self.scan_since(directory, since) {
-                _ if own.policy_beside(other) == WriterPolicy::Exclusive => {
+                _ if competes && own.policy_beside(other) == WriterPolicy::Exclusive => {
                     WriterConflict::Exclusive
                 }
                 None => WriterConflict::Unscanned,
                 Some(scan) => {
-                    let are_new = others.iter().all(|one| one.is_new(scan.began_at));
+                    let are_new = competes && others.iter().all(|one| one.is_new(scan.began_at));
                     match &scan.result {
                         Ok(CopyContents::Database(kind)) => WriterConflict::Database(*kind),
                         Ok(CopyContents::Empty) if are_new && !stays_empty => {
