@@ -1,7 +1,6 @@
 //! What an agent has found in the anonymous volumes of its node.
 //!
-//! Those have no records, so a drain that moves volumes keeps a survey while it lasts, and evicts
-//! no replica before that shows its anonymous volumes to be empty.
+//! The state lacks their names, so a drain that moves volumes keeps a survey while it lasts.
 
 use serde::{Deserialize, Serialize};
 

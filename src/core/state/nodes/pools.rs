@@ -190,6 +190,7 @@ impl State {
                 found.insert(node, id);
             }
         }
+        found.extend(self.system_data().map(|(node, id, _)| (node, id)));
         found.extend(self.purged_homes().map(|(id, _, home)| (&home.node, id)));
         found
     }

@@ -1,18 +1,20 @@
 //! The node on which a replica or a batch job has data outside of named volumes, as its agent reports.
 //!
 //! It runs only there, until that node is removed, a move takes the data along, or the job no longer
-//! needs those mounts. `anonymous` has the nodes of anonymous volumes, and `purged` those that
-//! outlast their jobs.
+//! needs those mounts. That of a system job binds no replica, and only holds its node in a drain or a
+//! pool. `anonymous` has the nodes of anonymous volumes, and `purged` those that outlast their jobs.
 
 mod anonymous;
+mod host_paths;
 mod purged;
 
 use std::sync::Arc;
 
+pub use self::host_paths::HostPathRecord;
 pub(crate) use self::purged::PurgedDataTable;
 pub use self::purged::PurgedVolume;
 use crate::model::jobs::allocation::{Allocation, Desired};
-use crate::model::jobs::job::{JobSpec, TaskSpec, VolumeSource};
+use crate::model::jobs::job::{JobKind, JobSpec, TaskSpec, VolumeSource};
 use crate::model::name::{JobId, NodeName};
 use crate::model::volumes::data::{DataHome, DataMount};
 use crate::state::machine::cost;
@@ -21,7 +23,11 @@ use crate::state::{ApplyContext, Job, State};
 impl Job {
     /// Whether data may decide where its replicas run.
     pub fn may_have_data(&self) -> bool {
-        self.spec().has_local_data() || !self.data_homes.is_empty()
+        self.spec().has_local_data() || (!self.data_homes.is_empty() && !self.is_per_node())
+    }
+
+    fn is_per_node(&self) -> bool {
+        self.spec().kind == JobKind::System
     }
 
     /// Whether two containers of a replica would get the same anonymous volume with data, and the job
@@ -42,7 +48,7 @@ impl Job {
     /// A home without mounts is removed.
     fn set_data_home(&mut self, index: u32, home: DataHome) {
         // A Compose service has its node recorded from its start, with or without data.
-        if self.spec().passes_on_anonymous() && !self.spec().is_compose() {
+        if self.spec().passes_on_anonymous() && !self.spec().is_compose() && !self.is_per_node() {
             if home.mounts.iter().any(|(_, mount)| mount.is_anonymous()) {
                 self.volume_nodes.insert(index, home.node.clone());
             } else {
@@ -58,7 +64,9 @@ impl Job {
 
     /// Follows a replica whose anonymous volumes are on another node now.
     pub(super) fn move_data_home(&mut self, index: u32, to: &NodeName) {
-        if let Some(home) = self.data_homes.get_mut(&index) {
+        if !self.is_per_node()
+            && let Some(home) = self.data_homes.get_mut(&index)
+        {
             home.node = to.clone();
         }
     }
@@ -67,7 +75,7 @@ impl Job {
 impl State {
     /// Where a replica has such data, if `spec` needs it.
     pub fn data_home(&self, id: &JobId, spec: &JobSpec, index: u32) -> Option<&DataHome> {
-        let job = self.job(id)?;
+        let job = self.job(id).filter(|job| !job.is_per_node())?;
         let home = match &job.spec().workflow {
             None => job.data_homes.get(&index)?,
             Some(workflow) if workflow.plain => job.data_homes.values().next()?,
@@ -83,8 +91,18 @@ impl State {
 
     /// Those that a job's current version needs: by replica, or numbered for a workflow.
     pub fn data_homes<'s>(&'s self, job: &'s Job) -> impl Iterator<Item = (u32, &'s DataHome)> {
-        let all = job.data_homes.iter().map(|(index, home)| (*index, home));
-        all.filter(|(_, home)| self.is_needed(job, job.spec(), home))
+        let all = (!job.is_per_node()).then_some(&job.data_homes).into_iter().flatten();
+        let needed = all.filter(|(_, home)| self.is_needed(job, job.spec(), home));
+        needed.map(|(index, home)| (*index, home))
+    }
+
+    /// The nodes on which system jobs have such data, each with one of the mounts.
+    pub fn system_data(&self) -> impl Iterator<Item = (&NodeName, &JobId, &DataMount)> {
+        self.jobs().filter(|(_, job)| job.is_per_node()).flat_map(move |(id, job)| {
+            let homes = job.data_homes.values();
+            let needed = homes.filter(|home| self.is_needed(job, job.spec(), home));
+            needed.filter_map(move |home| Some((&home.node, id, home.mounts(job.spec()).next()?)))
+        })
     }
 
     /// The replicas that have such data on a node, each with one of its mounts.
@@ -105,23 +123,27 @@ impl State {
 }
 
 impl ApplyContext<'_> {
-    /// Follows the report of an allocation.
+    /// Follows the report of an allocation, also its last: a task may write its first file when it
+    /// stops.
     pub(crate) fn record_data_home(&mut self, alloc: &Allocation) {
         let looked =
             alloc.tasks.iter().filter_map(|(name, task)| Some((name, task.data.as_ref()?)));
         let looked = Vec::from_iter(looked);
-        // The replacement of one that is being stopped may run elsewhere.
-        if looked.is_empty() || alloc.desired != Desired::Run {
+        if looked.is_empty() {
             return;
         }
         let Some(known) = self.state.jobs.get(&alloc.job) else { return };
+        if known.purged {
+            return self.record_purged_data(alloc);
+        }
         let is_step = alloc.grant.attempt.is_some();
-        let mut homes = known.data_homes.iter();
-        // The index of a step is the number of its run.
-        let index = match is_step.then(|| homes.find(|(_, home)| home.node == alloc.node)) {
-            None => alloc.index,
-            Some(Some((index, _))) => *index,
-            Some(None) => known.data_homes.keys().next_back().map_or(0, |last| last + 1),
+        // The index of a step is the number of its run, and a system job's names no node.
+        let is_by_node = is_step || known.is_per_node();
+        let index = if is_by_node {
+            self.work.add_each(known.data_homes.len(), cost::SCAN);
+            index_on(&known.data_homes, &alloc.node)
+        } else {
+            alloc.index
         };
         let here = known.data_homes.get(&index).filter(|home| home.node == alloc.node);
         let mut mounts = here.map(|home| home.mounts.clone()).unwrap_or_default();
@@ -131,7 +153,8 @@ impl ApplyContext<'_> {
             task => task.is_some_and(|task| task.data.is_none()),
         });
         let mut shared_paths = known.shared_paths.clone();
-        let tasks = self.state.spec_of(alloc).map_or(&[][..], |spec| &spec.tasks);
+        let spec = self.state.spec_of(alloc).filter(|spec| spec.kind != JobKind::System);
+        let tasks = spec.map_or(&[][..], |spec| &spec.tasks);
         for (name, found) in looked {
             self.work.add_each(found.len(), cost::LOOKUP);
             let found = found.iter().filter(|mount| {
@@ -155,11 +178,45 @@ impl ApplyContext<'_> {
             return;
         }
         let mut job = Job { shared_paths, ..Job::clone(known) };
-        if has_changed {
+        let mut is_replaced = false;
+        if has_changed && !is_by_node && alloc.desired != Desired::Run {
+            let mut all = self.state.allocs_of(&alloc.job).inspect(|_| self.work.add(cost::SCAN));
+            is_replaced = (here.is_none() && known.data_homes.contains_key(&index))
+                || all.any(|other| other.index == index && replaces(other, alloc));
+        }
+        if is_replaced {
+            mounts.retain(|found| here.is_none_or(|home| !home.mounts.contains(found)));
+            if !mounts.iter().any(|(_, mount)| mount.is_anonymous()) {
+                return;
+            }
+            job.volumes_left_on = Some(alloc.node.clone());
+        } else if has_changed {
             job.set_data_home(index, DataHome { node: alloc.node.clone(), mounts });
         }
         self.work.add(cost::JOB);
         self.state.put_job(alloc.job.clone(), Arc::new(job));
+    }
+}
+
+/// The index of the home on a node, or else an unused one.
+fn index_on<'h>(homes: impl IntoIterator<Item = (&'h u32, &'h DataHome)>, node: &NodeName) -> u32 {
+    let mut unused = 0;
+    for (index, home) in homes {
+        if home.node == *node {
+            return *index;
+        }
+        unused = index + 1;
+    }
+    unused
+}
+
+/// Whether a replica continues in `other`, without what `stopped` still writes.
+fn replaces(other: &Allocation, stopped: &Allocation) -> bool {
+    let has_begun = other.began_at.is_some();
+    if other.is_active() {
+        has_begun || other.node != stopped.node
+    } else {
+        has_begun && other.id > stopped.id
     }
 }
 

@@ -20,7 +20,7 @@ use crate::model::volumes::moves::{MoveMembers, MoveOrder, VolumeMove};
 use crate::model::volumes::survey::VolumeSurvey;
 use crate::model::volumes::volume::VolumeId;
 use crate::planner::volume_moves::{check_fit, surveyed_volumes};
-use crate::query::volumes::anonymous::unmoved_volumes;
+use crate::query::volumes::held::unmoved_volumes;
 use crate::query::volumes::moves as query;
 use crate::server::{MoveInspection, inspect_move, move_image_warnings, survey_node};
 use crate::state::volumes::MoveChange;

@@ -396,7 +396,10 @@ impl AgentHub {
     fn repeat_reports(&mut self, state: &State) {
         let may_have_data = |alloc: &Allocation| {
             let mut tasks = state.spec_of(alloc).into_iter().flat_map(|spec| &spec.tasks);
-            state.may_have_anonymous(alloc) || tasks.any(|task| task.has_host_data())
+            let mut images = alloc.tasks.values().filter_map(|task| task.image.as_ref());
+            state.may_have_anonymous(alloc)
+                || images.any(|image| !image.config.volumes.is_empty())
+                || tasks.any(|task| task.has_host_data())
         };
         let nodes = self.streams.keys().filter(|node| {
             state.allocs_on(node).any(|alloc| alloc.is_active() && may_have_data(alloc))

@@ -95,7 +95,7 @@ pub fn status(
         port_range: node.port_range,
         drain: node.drain.as_ref().map(|drain| drain::row(state, now, node, drain)),
         drain_warnings: [
-            crate::volumes::anonymous::drain_warnings(state, node),
+            crate::volumes::held::drain_warnings(state, node),
             crate::volumes::moves::drain_image_warnings(state, node),
         ]
         .concat(),

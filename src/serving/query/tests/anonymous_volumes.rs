@@ -4,7 +4,7 @@ use crate::model::jobs::allocation::{AllocReport, TaskState};
 use crate::model::volumes::data::DataMount;
 use crate::model::volumes::survey::{SurveyedVolume, VolumeContents, VolumeLifetime, VolumeSurvey};
 use crate::query::tests::*;
-use crate::query::volumes::anonymous::drain_warnings;
+use crate::query::volumes::held::drain_warnings;
 use crate::state::volumes::MoveChange;
 use crate::view::volumes::moves::DrainVolume;
 
@@ -19,6 +19,24 @@ fn running(more: &str) -> (Cluster, JobId) {
     cluster.plan();
     cluster.report(AllocStatus::Running, Health::Healthy, "");
     (cluster, id)
+}
+
+fn report_data(cluster: &mut Cluster, id: &JobId, found: Vec<DataMount>) {
+    let alloc = cluster.state.live_of(id).next().unwrap().clone();
+    let task = TaskState { data: Some(found).into(), ..TaskState::default() };
+    let name = cluster.state.spec_of(&alloc).unwrap().tasks[0].name.clone();
+    let report = AllocReport {
+        id: alloc.id,
+        generation: alloc.grant.generation,
+        status: alloc.status,
+        health: alloc.health,
+        ready: true,
+        tasks: [(name, task)].into(),
+        message: String::new(),
+        kind: None,
+    };
+    let agent_id = cluster.state.node(&n0()).unwrap().agent_id;
+    cluster.apply(Command::ReportAllocs { node: n0(), agent_id, reports: vec![report] });
 }
 
 fn n0() -> NodeName {
@@ -57,32 +75,32 @@ fn a_drain_waits_for_the_survey_and_names_the_files_that_can_not_move() {
 
 #[test]
 fn a_drain_that_moves_no_volumes_warns_while_no_agent_has_reported_data() {
-    let (mut cluster, _) = running("legacy_environment: compose");
+    let (mut cluster, id) = running("legacy_environment: compose");
     cluster.apply(Command::DrainNode { node: n0(), deadline: None });
     let warnings = drain_warnings(&cluster.state, cluster.state.node(&n0()).unwrap());
     let words = "db starts on another node with empty anonymous volumes";
     assert!(warnings.len() == 1 && warnings[0].starts_with(words), "{warnings:?}");
+    report_data(&mut cluster, &id, Vec::new());
+    assert!(drain_warnings(&cluster.state, cluster.state.node(&n0()).unwrap()).is_empty());
+}
+
+#[test]
+fn a_drain_names_the_data_of_a_system_job() {
+    let mut cluster = Cluster::new(1);
+    let id = cluster.submit("job: logs\nper: node\nimage: logs:1");
+    cluster.plan();
+    cluster.report(AllocStatus::Running, Health::Healthy, "");
+    report_data(&mut cluster, &id, vec![DataMount::Anonymous("/d".into())]);
+    cluster.apply(MoveChange::Drain { node: n0(), deadline: None }.into());
+    let rows = drained(&cluster);
+    let words = "at /d of the system job logs stays on n0";
+    assert!(rows.len() == 1 && rows[0].to.is_none() && rows[0].message.contains(words), "{rows:?}");
 }
 
 #[test]
 fn a_purge_and_a_drain_name_the_data_that_a_job_has_left() {
     let (mut cluster, id) = running("legacy_environment: compose");
-    let alloc = cluster.state.live_of(&id).next().unwrap().clone();
-    let data = Some(vec![DataMount::Anonymous("/d".into())]).into();
-    let task = TaskState { data, ..TaskState::default() };
-    let name = cluster.state.spec_of(&alloc).unwrap().tasks[0].name.clone();
-    let report = AllocReport {
-        id: alloc.id,
-        generation: alloc.grant.generation,
-        status: alloc.status,
-        health: alloc.health,
-        ready: true,
-        tasks: [(name, task)].into(),
-        message: String::new(),
-        kind: None,
-    };
-    let agent_id = cluster.state.node(&n0()).unwrap().agent_id;
-    cluster.apply(Command::ReportAllocs { node: n0(), agent_id, reports: vec![report] });
+    report_data(&mut cluster, &id, vec![DataMount::Anonymous("/d".into())]);
     cluster.apply(Command::StopJob { job: id.clone(), purge: true });
     let named = crate::query::volumes::held::left_by_purge(&cluster.state, &id);
     assert!(named.len() == 1 && named[0].contains("at /d of db.0 has data"), "{named:?}");

@@ -3,15 +3,14 @@
 //!
 //! May use only what the package shares.
 
-pub mod anonymous;
 pub mod choice;
 mod constraints;
 pub mod held;
 pub mod history;
+pub mod losses;
 pub mod moves;
 pub mod operations;
 pub mod records;
 pub mod recovery;
 pub mod submission;
-pub mod unused_data;
 pub mod writers;

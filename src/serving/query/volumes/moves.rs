@@ -1,7 +1,7 @@
 //! Moves of volumes as the API shows them.
 
-use super::anonymous::drain_without;
 use super::choice::{return_advice, way_back};
+use super::held::drain_without;
 use crate::model::jobs::job::{JobKind, VolumeSource};
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::nodes::node::{Node, NodeState};
@@ -17,7 +17,7 @@ use crate::state::State;
 use crate::state::volumes::job_in_words;
 use crate::view::encoding::time::Time;
 use crate::view::volumes::moves::{DrainVolume, VolumeMoveRow, VolumeMoveState};
-use crate::view::volumes::volume::{CopyRecord, VolumeCopyState};
+use crate::view::volumes::volume::CopyRecord;
 
 /// What the estimate of a pause assumes: the time to stop and to start a job, the files and the bytes
 /// that a pass compares in a second, the bytes that it sends, and which part of them has changed.
@@ -205,7 +205,7 @@ pub(super) fn inactive_record(state: &State, node: &NodeName, id: &VolumeId) -> 
         warning.extend(return_advice(state, node, id).map(|it| format!("; to return to it: {it}")));
     }
     Some(CopyRecord {
-        status: VolumeCopyState::from(&copy.status),
+        status: super::records::status_of((&copy.status).into()),
         warning: Some(warning),
         ..CopyRecord::default()
     })

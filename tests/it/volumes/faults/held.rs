@@ -20,10 +20,13 @@ fn a_database_in_an_anonymous_volume_waits_for_its_agent() {
     // The files of its image are no data.
     let idle = format!("image: '{DECLARING}', pull_policy: never, command: [sleep, 1d]");
     site.write_service("idle", &format!("{idle}, stop_signal: SIGKILL"), "");
-    site.shell.run("orch run plain.yaml idle.yaml").ok();
+    let late = "[sh, -c, 'trap \"touch /www/late; exit\" TERM; sleep 1d & wait']";
+    let late = format!("image: '{DECLARING}', pull_policy: never, command: {late}");
+    site.write_service("late", &late, "");
+    site.shell.run("orch run plain.yaml idle.yaml late.yaml; orch stop late --wait").ok();
     site.shell.wait(&super::sql("plain", super::CREATE));
     let left = "(orch node drain n1 --no-move-volumes --dry-run || true)";
-    for replica in ["shop/db.0", "plain.0"] {
+    for replica in ["shop/db.0", "plain.0", "late.0"] {
         site.shows(left, &format!("the anonymous volume at /www of {replica} stays on n1"));
     }
     site.start_node("n2");

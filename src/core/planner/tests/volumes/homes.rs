@@ -10,7 +10,7 @@ fn id() -> JobId {
     "db".parse().unwrap()
 }
 
-fn two_nodes() -> Cluster {
+pub(super) fn two_nodes() -> Cluster {
     let mut cluster = Cluster::new(0);
     for name in ["n0", "n1"] {
         let mut spec = Node::example(name).spec;
@@ -21,14 +21,14 @@ fn two_nodes() -> Cluster {
     cluster
 }
 
-fn parsed(keys: &str) -> JobSpec {
+pub(super) fn parsed(keys: &str) -> JobSpec {
     let file = format!("{{ image: 'a:1', {keys} }}");
     orch_jobfile::read(&file, orch_jobfile::Format::Yaml).unwrap().remove(0)
 }
 
 /// Lets time pass, in which all that is placed keeps running. Returns whether two allocations of
 /// `db` have overlapped.
-fn pass(cluster: &mut Cluster) -> bool {
+pub(super) fn pass(cluster: &mut Cluster) -> bool {
     let mut has_overlapped = false;
     for _ in 0..12 {
         cluster.now = cluster.now + Millis::from_secs(5);
@@ -39,7 +39,7 @@ fn pass(cluster: &mut Cluster) -> bool {
 }
 
 /// Starts `db`, whose agent then finds data in these mounts.
-fn start(cluster: &mut Cluster, spec: JobSpec, found: &[DataMount]) -> Arc<Allocation> {
+pub(super) fn start(cluster: &mut Cluster, spec: JobSpec, found: &[DataMount]) -> Arc<Allocation> {
     cluster.submit(spec);
     pass(cluster);
     let alloc = cluster.running("db")[0].clone();
@@ -49,8 +49,25 @@ fn start(cluster: &mut Cluster, spec: JobSpec, found: &[DataMount]) -> Arc<Alloc
     alloc
 }
 
-fn written() -> [DataMount; 1] {
+pub(super) fn written() -> [DataMount; 1] {
     [DataMount::Anonymous("/data".into())]
+}
+
+/// Carries out a plan, and no agent reports.
+fn plan_only(cluster: &mut Cluster) {
+    for command in cluster.plan().commands {
+        cluster.apply(command);
+    }
+}
+
+/// Ends an allocation that is being stopped, whose task writes its first file then.
+fn end_with_data(cluster: &mut Cluster, id: AllocId) {
+    let alloc = cluster.state.alloc(id).unwrap().clone();
+    assert!(!alloc.is_active() && !alloc.ended());
+    cluster.report(&alloc, |report| {
+        report.status = AllocStatus::Stopped;
+        report.tasks.values_mut().for_each(|task| task.data = Some(written().to_vec()).into());
+    });
 }
 
 fn make_ineligible(cluster: &mut Cluster, node: &NodeName) {
@@ -80,11 +97,8 @@ fn a_stopped_job_keeps_its_node_and_a_mount_over_its_data_is_noticed() {
     assert!(cluster.state.has_data_on(&first.node));
     assert!(cluster.state.has_anonymous_on(&id(), 0, &first.node), "a drain can move it");
     for (mount, count) in [("type: volume, disposable: true", 0), ("source: rows", 1)] {
-        let mut state = cluster.state.clone();
-        let spec = parsed(&format!("{DB}, volumes: [{{ {mount}, target: /data }}]")).into();
-        let stamp = Stamp { index: state.stamp().index + 1, at: cluster.now };
-        state.apply(stamp, &Command::SubmitJob { spec, if_version: None }.into()).reply.unwrap();
-        assert_eq!(state.unused_data(&id()).len(), count, "{mount}");
+        let spec = parsed(&format!("{DB}, volumes: [{{ {mount}, target: /data }}]"));
+        assert_eq!(cluster.state.data_left_by(&spec).len(), count, "{mount}");
     }
 }
 
@@ -122,6 +136,77 @@ fn anonymous_data_outlasts_a_purge_and_the_next_job_of_that_name_waits_for_it() 
         assert_eq!(cluster.state.purged_volume(&id(), second.id, "/cache"), None);
         assert_eq!(cluster.state.purged_homes().count(), 0);
     }
+}
+
+#[test]
+fn a_file_that_is_written_during_a_stop_or_a_purge_holds_the_next_replica() {
+    for more in ["", "legacy_environment: compose"] {
+        for purge in [false, true] {
+            let mut cluster = two_nodes();
+            let spec = parsed(&format!("{DB}, {more}"));
+            let first = start(&mut cluster, spec.clone(), &[]);
+            cluster.apply(Command::StopJob { job: id(), purge });
+            end_with_data(&mut cluster, first.id);
+            pass(&mut cluster);
+            assert!(cluster.state.has_data_on(&first.node), "{more} {purge}");
+            make_ineligible(&mut cluster, &first.node);
+            cluster.submit(spec);
+            pass(&mut cluster);
+            assert!(cluster.running("db").iter().all(|alloc| alloc.node == first.node));
+        }
+    }
+}
+
+#[test]
+fn a_replica_that_may_overlap_is_placed_only_after_the_last_look_at_its_volume() {
+    let mut cluster = two_nodes();
+    let spec = parsed(&format!("{DB}, update: {{ order: start-first }}"));
+    let first = start(&mut cluster, spec.clone(), &[]);
+    cluster.apply(Command::StopJob { job: id(), purge: false });
+    cluster.submit(spec);
+    plan_only(&mut cluster);
+    assert!(cluster.running("db").is_empty());
+    end_with_data(&mut cluster, first.id);
+    pass(&mut cluster);
+    assert_eq!(cluster.running("db")[0].node, first.node);
+}
+
+#[test]
+fn a_file_that_is_written_after_the_start_of_the_replacement_is_named_and_binds_nothing() {
+    let mut cluster = two_nodes();
+    let first =
+        start(&mut cluster, parsed(&format!("{DB}, update: {{ order: start-first }}")), &[]);
+    cluster.apply(Command::DrainNode { node: first.node.clone(), deadline: None });
+    while !cluster.running("db").iter().any(|alloc| alloc.id != first.id && alloc.ready) {
+        assert!(cluster.step(|_| AllocStatus::Running));
+    }
+    cluster.now = cluster.now + Millis::from_secs(60);
+    plan_only(&mut cluster);
+    end_with_data(&mut cluster, first.id);
+    let job = cluster.state.job(&id()).unwrap();
+    assert!(job.data_homes.is_empty() && job.volumes_left_on.as_ref() == Some(&first.node));
+}
+
+#[test]
+fn the_data_of_a_system_job_holds_each_node_and_binds_no_replica() {
+    let mut cluster = two_nodes();
+    let spec = |keys: &str| {
+        parsed(&format!(
+            "job: db, per: node, volumes: [{{ type: bind, source: /srv/up, target: /up, {keys} }}]"
+        ))
+    };
+    cluster.submit(spec(""));
+    pass(&mut cluster);
+    for alloc in Vec::from_iter(cluster.running("db").into_iter().cloned()) {
+        let found = vec![DataMount::HostPath("/srv/up".into())];
+        cluster.report(&alloc, |report| {
+            report.tasks.values_mut().for_each(|task| task.data = Some(found.clone()).into());
+        });
+    }
+    assert_eq!(cluster.state.nodes_with_data().len(), 2);
+    assert_eq!(cluster.state.data_node(&id(), &spec(""), 0).ok(), Some(None));
+    cluster.submit(spec("disposable: true"));
+    assert!(cluster.state.nodes_with_data().is_empty());
 }
 
 #[test]

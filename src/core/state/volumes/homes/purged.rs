@@ -10,10 +10,12 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
+use super::index_on;
 use crate::format::Rule;
 use crate::limits::PURGES_KEPT;
 use crate::machine::cost;
 use crate::machine::table::Table;
+use crate::model::jobs::allocation::Allocation;
 use crate::model::jobs::job::{JobKind, JobSpec, VolumeSource};
 use crate::model::name::{AllocId, JobId, NodeName, ProjectName};
 use crate::model::volumes::data::{DataHome, DataMount, is_system_path};
@@ -29,6 +31,9 @@ pub(crate) struct PurgedData {
     disposable: BTreeSet<String>,
     /// The anonymous volumes with data, by replica, until a job has them again.
     homes: BTreeMap<u32, DataHome>,
+    /// They are a system job's, whose indices name no replica.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_per_node: bool,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -147,7 +152,8 @@ impl ApplyContext<'_> {
             }
         }
         let up_to = AllocId(self.state.next_alloc);
-        all.insert(id.clone(), PurgedData { up_to, disposable, homes });
+        let is_per_node = job.is_per_node();
+        all.insert(id.clone(), PurgedData { up_to, disposable, homes, is_per_node });
         if all.len() > PURGES_KEPT {
             self.work.add_each(all.len(), cost::SCAN);
             let without_data = all.iter().filter(|(_, purged)| purged.homes.is_empty());
@@ -155,6 +161,25 @@ impl ApplyContext<'_> {
             oldest.map(|(id, _)| id.clone()).and_then(|id| all.remove(&id));
         }
         self.clear_anonymous(id);
+    }
+
+    /// Adds what a task has written between the purge of its job and its end.
+    pub(super) fn record_purged_data(&mut self, alloc: &Allocation) {
+        let Some(purged) = self.state.purged_data.all.get_mut(&alloc.job) else { return };
+        self.work.add_each(1 + purged.homes.len(), cost::SCAN);
+        let node = &alloc.node;
+        let index = if purged.is_per_node { index_on(&purged.homes, node) } else { alloc.index };
+        for (name, task) in alloc.tasks.iter() {
+            for mount in task.data.iter().flatten() {
+                if matches!(mount, DataMount::Anonymous(at) if !purged.disposable.contains(at)) {
+                    let new = || DataHome { node: node.clone(), mounts: BTreeSet::new() };
+                    let home = purged.homes.entry(index).or_insert_with(new);
+                    if home.node == *node {
+                        home.mounts.insert((name.clone(), mount.clone()));
+                    }
+                }
+            }
+        }
     }
 
     /// Has the anonymous volumes of a preview removed, also those with data.
@@ -197,14 +222,18 @@ impl ApplyContext<'_> {
     /// Gives a job that begins with `spec` the data which a purged one of its name has left.
     pub(crate) fn resume_purged_data(&mut self, job: &mut Job, spec: &JobSpec) {
         let id = spec.id();
-        let JobKind::Service { .. } = spec.kind else { return };
-        if !spec.passes_on_anonymous() {
+        let Some(purged) = self.state.purged_data.all.get_mut(&id) else { return };
+        if !spec.is_long_running()
+            || !spec.passes_on_anonymous()
+            || purged.is_per_node != (spec.kind == JobKind::System)
+        {
             return;
         }
-        let Some(purged) = self.state.purged_data.all.get_mut(&id) else { return };
         self.work.add_each(purged.homes.len(), cost::ROW);
         for (index, home) in purged.homes.extract_if(.., |_, it| it.mounts(spec).next().is_some()) {
-            job.volume_nodes.insert(index, home.node.clone());
+            if !purged.is_per_node {
+                job.volume_nodes.insert(index, home.node.clone());
+            }
             job.data_homes.insert(index, home);
         }
     }
@@ -221,15 +250,17 @@ impl ApplyContext<'_> {
             home.mounts.retain(|(_, mount)| home.node != *node || *mount != removed);
             home.mounts.is_empty()
         };
-        if let Some(purged) = self.state.purged_data.all.get_mut(&own.job)
-            && purged.homes.get_mut(&own.index).is_some_and(remove)
-        {
-            purged.homes.remove(&own.index);
+        if let Some(purged) = self.state.purged_data.all.get_mut(&own.job) {
+            let index = if purged.is_per_node { index_on(&purged.homes, node) } else { own.index };
+            if purged.homes.get_mut(&index).is_some_and(remove) {
+                purged.homes.remove(&index);
+            }
         }
         let Ok(mut job) = self.require_job(&own.job) else { return };
-        if let Some(mut home) = job.data_homes.get(&own.index).cloned() {
+        let index = if job.is_per_node() { index_on(&job.data_homes, node) } else { own.index };
+        if let Some(mut home) = job.data_homes.get(&index).cloned() {
             remove(&mut home);
-            job.set_data_home(own.index, home);
+            job.set_data_home(index, home);
             self.work.add(cost::JOB);
             self.state.put_job(own.job.clone(), Arc::new(job));
         }

@@ -83,6 +83,14 @@ impl VolumeTable {
 }
 
 impl State {
+    /// Whether the replica of an inactive anonymous volume has its current ones on a node.
+    fn is_replica_on(&self, copy: &InactiveCopy, node: &NodeName) -> bool {
+        self.has(Rule::AnonymousMoves)
+            && copy.replica.as_ref().is_some_and(|((id, index), _)| {
+                self.job(id).is_some_and(|job| job.volume_nodes.get(index) == Some(node))
+            })
+    }
+
     /// The name that a copy gets on the new node, in the move `own`, which has `taken` others.
     ///
     /// # Errors
@@ -257,6 +265,25 @@ impl State {
 }
 
 impl ApplyContext<'_> {
+    /// Discards the outdated anonymous volumes of a purged job. Their current copies are removed,
+    /// so that they would never expire.
+    pub(in crate::volumes) fn discard_anonymous(&mut self, id: &JobId) {
+        if !self.state.has(Rule::AnonymousMoves) {
+            return;
+        }
+        let all = &mut self.state.volumes.inactive;
+        self.work.add_each(all.len(), cost::SCAN);
+        let own = all.iter().filter(|(_, copy)| {
+            matches!(copy.status, InactiveStatus::Outdated { .. })
+                && copy.replica.as_ref().is_some_and(|((job, _), _)| job == id)
+        });
+        for key in Vec::from_iter(own.map(|(key, _)| key.clone())) {
+            if let Some(copy) = all.get_mut(&key) {
+                copy.status = InactiveStatus::Discarded;
+            }
+        }
+    }
+
     /// Records the copies that the new node is about to have. One that an earlier attempt or move
     /// has left there is continued.
     pub(super) fn reserve_targets(

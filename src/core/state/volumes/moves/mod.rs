@@ -6,11 +6,11 @@
 //!
 //! `members` finds what moves together, and `ties` says why. `placement` says where its replicas may
 //! run meanwhile, `copies` keeps the inactive copies, `undo` goes back after a failed start, and
-//! `anonymous` keeps replicas with their anonymous volumes during a drain. Start at `change`.
+//! `drain` keeps replicas with their anonymous volumes during a drain. Start at `change`.
 
-mod anonymous;
 mod change;
 mod copies;
+mod drain;
 mod members;
 mod placement;
 mod ties;

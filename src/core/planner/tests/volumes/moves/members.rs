@@ -164,6 +164,18 @@ fn an_empty_volume_of_a_container_does_not_keep_it() {
 }
 
 #[test]
+fn a_replica_whose_agent_has_found_no_data_needs_no_survey() {
+    let mut site = Site::with_anonymous("");
+    let alloc = site.cluster.running("db")[0].clone();
+    site.cluster.report(&alloc, |report| {
+        report.tasks.values_mut().for_each(|task| task.data = Some(Vec::new()).into());
+    });
+    site.drain("n0");
+    let nodes = site.nodes("db");
+    assert!(nodes.len() == 1 && nodes != ["n0"], "{nodes:?}");
+}
+
+#[test]
 fn the_container_of_a_stopped_service_is_checked_until_its_replica_starts_again() {
     let mut site = Site::with_anonymous("");
     let checked = |site: &Site| {

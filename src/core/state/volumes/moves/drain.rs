@@ -1,52 +1,18 @@
-//! Anonymous volumes in moves, and in drains that move volumes.
+//! The survey of a drain that moves volumes, which names the anonymous volumes to take along.
 //!
-//! Such a drain keeps a replica on its node until the survey shows that its anonymous volumes are
-//! empty, or a move has taken them along.
+//! A replica stays with the data that its agent reports (`volumes/homes`). One without such a report
+//! stays until the survey shows that its anonymous volumes are empty, or a move has taken them.
 
 use crate::model::jobs::allocation::{AllocStatus, Allocation, Desired, StopReason};
-use crate::model::jobs::job::{JobKind, TaskSpec};
+use crate::model::jobs::job::JobKind;
 use crate::model::name::{JobId, NodeName};
 use crate::model::nodes::node::NodeState;
 use crate::model::time::Timestamp;
-use crate::model::volumes::moves::{InactiveCopy, InactiveStatus};
 use crate::model::volumes::survey::{VolumeContents, VolumeSurvey};
+use crate::state::State;
 use crate::state::format::Rule;
-use crate::state::machine::cost;
-use crate::state::{ApplyContext, State};
 
 impl State {
-    /// The paths of the anonymous volumes of a task that has started; none if its agent was never
-    /// asked what its image declares.
-    pub fn anonymous_paths<'s>(
-        &'s self,
-        alloc: &'s Allocation,
-        task: &'s TaskSpec,
-    ) -> Option<Vec<&'s str>> {
-        let Some((name, _)) = task.image() else { return Some(Vec::new()) };
-        let reported = alloc.tasks.get(&task.name).and_then(|state| state.image.as_deref());
-        let pinned = || Some(&self.job(&alloc.job)?.pins_of(alloc.version)?.get(name)?.config);
-        let declared: &[String] = match reported.map(|image| &image.config).or_else(pinned) {
-            Some(config) => &config.volumes,
-            None if alloc.grant.images.contains_key(&task.name) => &[],
-            None => return None,
-        };
-        Some(task.anonymous_volumes(declared).collect())
-    }
-
-    /// Whether an allocation may have anonymous volumes that matter after it. Those of other runs
-    /// than Compose's end with the run, and a system job does not leave its node.
-    pub fn may_have_anonymous(&self, alloc: &Allocation) -> bool {
-        let Some(spec) = self.spec_of(alloc) else { return false };
-        let is_replica = match spec.kind {
-            JobKind::Service { .. } => true,
-            JobKind::Batch { .. } => spec.is_compose(),
-            _ => false,
-        };
-        let has_paths =
-            |task| self.anonymous_paths(alloc, task).is_none_or(|paths| !paths.is_empty());
-        is_replica && alloc.began_at.is_some() && spec.tasks.iter().any(has_paths)
-    }
-
     /// The allocations of a node whose anonymous volumes may end with their containers, as all but
     /// Compose's do with an agent of 0.5.0: those that run or were the last to,
     /// and those that a drain, a move or the loss of the node has ended `since`.
@@ -60,7 +26,7 @@ impl State {
                 || matches!(alloc.desired, Desired::Stop(StopReason::Drained | StopReason::Moved));
             let is_recent = since.is_some_and(|since| !alloc.ended() || alloc.changed_at >= since);
             self.spec_of(alloc).is_some_and(|spec| !spec.is_compose())
-                && self.may_have_anonymous(alloc)
+                && self.has_unchecked_anonymous(alloc)
                 && (alloc.is_active() || (is_evicted && is_recent) || self.is_last_started(alloc))
         });
         all.collect()
@@ -77,19 +43,6 @@ impl State {
             && (job.replicas() == 0 || alloc.index < job.replicas())
             && self.newest_of(&alloc.job).find(|it| is_started(it)).map(|it| it.id)
                 == Some(alloc.id)
-    }
-
-    /// Whether the anonymous volumes that a replica has on a node are its current ones.
-    pub fn has_anonymous_on(&self, id: &JobId, index: u32, node: &NodeName) -> bool {
-        let Some(job) = self.job(id) else { return false };
-        let is_there = job.volume_nodes.get(&index) == Some(node)
-            || self.live_in(id, index).any(|alloc| alloc.node == *node);
-        is_there
-            && !job.purged
-            && (job.spec().is_compose()
-                || (job.spec().passes_on_anonymous() && self.has(Rule::DataStamps)))
-            && job.spec().kind != JobKind::System
-            && self.live_in(id, index).all(|alloc| !alloc.is_active() || alloc.node == *node)
     }
 
     /// Whether a replica runs on a node, has anonymous volumes there, or has had to leave them.
@@ -137,7 +90,7 @@ impl State {
     pub fn stays_with_anonymous(&self, alloc: &Allocation) -> bool {
         let contents = self.drained_contents(&alloc.job, alloc.index, &alloc.node);
         contents.is_some_and(|contents| contents != VolumeContents::Empty)
-            && self.may_have_anonymous(alloc)
+            && self.has_unchecked_anonymous(alloc)
     }
 
     /// The draining node that a replica may not leave without its anonymous volumes.
@@ -158,34 +111,5 @@ impl State {
         // A task may write its files when it stops, so its replacement waits for the next survey.
         let may_have_files = contents != VolumeContents::Empty || active().next().is_none();
         (may_have_files && self.has_anonymous_on(id, index, node)).then_some(node)
-    }
-
-    /// Whether the replica of an inactive anonymous volume has its current ones on a node.
-    pub(super) fn is_replica_on(&self, copy: &InactiveCopy, node: &NodeName) -> bool {
-        self.has(Rule::AnonymousMoves)
-            && copy.replica.as_ref().is_some_and(|((id, index), _)| {
-                self.job(id).is_some_and(|job| job.volume_nodes.get(index) == Some(node))
-            })
-    }
-}
-
-impl ApplyContext<'_> {
-    /// Discards the outdated anonymous volumes of a purged job. Their current copies are removed,
-    /// so that they would never expire.
-    pub(in crate::volumes) fn discard_anonymous(&mut self, id: &JobId) {
-        if !self.state.has(Rule::AnonymousMoves) {
-            return;
-        }
-        let all = &mut self.state.volumes.inactive;
-        self.work.add_each(all.len(), cost::SCAN);
-        let own = all.iter().filter(|(_, copy)| {
-            matches!(copy.status, InactiveStatus::Outdated { .. })
-                && copy.replica.as_ref().is_some_and(|((job, _), _)| job == id)
-        });
-        for key in Vec::from_iter(own.map(|(key, _)| key.clone())) {
-            if let Some(copy) = all.get_mut(&key) {
-                copy.status = InactiveStatus::Discarded;
-            }
-        }
     }
 }
