@@ -34,6 +34,8 @@ pub(super) struct DirectoryScan {
     /// When the scan in flight began.
     in_flight_since: Option<Timestamp>,
     last: Option<FinishedScan>,
+    /// Whether the last scan that succeeded has found a database.
+    has_database: bool,
 }
 
 impl DirectoryScan {
@@ -149,19 +151,15 @@ impl AllocReconciler {
             Some(CopyContents::Database(kind)) => Some(kind),
             Some(_) => None,
         };
-        // Reports outlast the agent, so that its restart stops no task.
-        if self.report_database(directory, database) && database.is_some() {
+        let had_database = std::mem::replace(&mut scan.has_database, database.is_some());
+        if !had_database && database.is_some() {
             self.on_database_found(directory, now);
         }
+        self.report_database(directory, database);
     }
 
-    /// Puts the result of a scan into the reports of the services that mount the directory. Returns
-    /// whether one has changed.
-    fn report_database(
-        &mut self,
-        directory: &CopyDirectory,
-        database: Option<DatabaseKind>,
-    ) -> bool {
+    /// Puts the result of a scan into the reports of the services that mount the directory.
+    fn report_database(&mut self, directory: &CopyDirectory, database: Option<DatabaseKind>) {
         let mut changed = Vec::new();
         for (id, alloc) in self.allocs.iter().filter(|(_, alloc)| alloc.outcome.is_none()) {
             for writer in alloc.writers() {
@@ -175,13 +173,12 @@ impl AllocReconciler {
                 }
             }
         }
-        for (key, position) in &changed {
-            self.update_task(key, |task, _| match database {
-                Some(kind) => task.state.databases.insert(*position, kind),
-                None => task.state.databases.remove(position),
+        for (key, position) in changed {
+            self.update_task(&key, |task, _| match database {
+                Some(kind) => task.state.databases.insert(position, kind),
+                None => task.state.databases.remove(&position),
             });
         }
-        !changed.is_empty()
     }
 
     /// Drops what is known of the directories that no allocation mounts any more.

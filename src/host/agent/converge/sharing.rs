@@ -1,6 +1,11 @@
-//! Stops all but the first of the services that run side by side when a database appears in their
-//! copy. The pairs that shared one before an upgrade go on, through restarts, updates and moves,
-//! unless they have the same program.
+//! Decides about two services that already run side by side when their copy turns out to have a
+//! database.
+//!
+//! If the earlier one may have just created it, the later one is stopped, and waits. Otherwise
+//! nothing shows which of them is the server, and a wait could keep that one down for good. Two
+//! servers don't last on one directory, so such a pair goes on sharing, through restarts, updates
+//! and moves. Two services with the same program never do, since either can be the one that runs, and
+//! neither do a service and a batch job that runs its command.
 
 use std::collections::BTreeSet;
 
@@ -10,11 +15,15 @@ use super::alloc::Alloc;
 use super::machine::AllocReconciler;
 use super::task::Op;
 use super::writers::MountWriter;
-use crate::model::jobs::allocation::Assignment;
+use crate::model::jobs::allocation::{Assignment, TaskPhase};
 use crate::model::name::{AllocId, JobId};
-use crate::model::time::Timestamp;
+use crate::model::time::{Millis, Timestamp};
 use crate::model::volumes::volume::VolumeId;
 use crate::model::volumes::writers::{CopyDirectory, WriterPolicy};
+
+/// A database that appears later than this after a start is more likely an upload or a backup than
+/// the work of a server.
+const TRIAL_TIME: Millis = Millis::from_secs(120);
 
 /// Two jobs that may write to a copy at once, even if it has a database.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -47,25 +56,41 @@ impl MountWriter<'_> {
             && (self.task.running() || self.task.op == Some(Op::Start))
     }
 
-    /// The order of the writers of a copy.
-    fn start_order(&self, now: Timestamp) -> (Timestamp, AllocId) {
-        let start = if self.task.running() { self.task.started_at() } else { None };
-        (start.unwrap_or(now), self.alloc.assignment.id)
+    fn start_time(&self, now: Timestamp) -> Timestamp {
+        if self.task.running() { self.task.started_at().unwrap_or(now) } else { now }
+    }
+
+    /// Whether the task has joined the other one, which may have created the database since.
+    fn yields_to(&self, other: &MountWriter<'_>, now: Timestamp) -> bool {
+        let own_start = self.start_time(now);
+        let other_start = other.start_time(now);
+        if self.can_hold() != other.can_hold() && now >= own_start.min(other_start) + TRIAL_TIME {
+            // Either may have created it, so the batch job leaves it to the service.
+            return other.can_hold();
+        }
+        let is_later =
+            (other_start, other.alloc.assignment.id) < (own_start, self.alloc.assignment.id);
+        let may_be_creator =
+            self.has_same_program(other) || !other.task.running() || other.is_new(own_start);
+        let is_pulling = self.task.state.phase == TaskPhase::Pulling;
+        is_later && (is_pulling || (may_be_creator && now < other_start + TRIAL_TIME))
     }
 }
 
 impl AllocReconciler {
-    /// Stops the later writers of a directory which now has a database.
+    /// Stops or pairs the services that run side by side in a directory which now has a database.
     pub(super) fn on_database_found(&mut self, directory: &CopyDirectory, now: Timestamp) {
+        let share = |own: &MountWriter<'_>, other: &MountWriter<'_>| {
+            own.is_active()
+                && other.is_active()
+                && own.mount.directory.shared_with(&other.mount.directory) == Some(directory)
+        };
         let mut later = Vec::new();
         for own in self.allocs.values().flat_map(Alloc::writers) {
             let yields = |other: &MountWriter<'_>| {
-                other.is_active()
-                    && own.mount.directory.shared_with(&other.mount.directory) == Some(directory)
-                    && own.competes_with(other)
-                    && other.start_order(now) < own.start_order(now)
+                share(&own, other) && own.competes_with(other) && own.yields_to(other, now)
             };
-            if own.is_active() && self.sharers(&own).iter().any(yields) {
+            if self.sharers(&own).iter().any(yields) {
                 later.push(own.alloc.assignment.id);
             }
         }
@@ -76,6 +101,7 @@ impl AllocReconciler {
             self.touched.insert(id);
             self.dirty.insert(id);
         }
+        self.add_pairs(&share);
     }
 
     /// Pairs the services that an agent of release 0.4.0 has run side by side. Only their records
@@ -86,11 +112,15 @@ impl AllocReconciler {
                 && (writer.alloc.should_run() || writer.alloc.only_cut_off())
                 && writer.task.started_at().is_some()
         };
+        self.add_pairs(&|own, other| has_run(own) && has_run(other));
+        self.allocs.values_mut().for_each(|alloc| alloc.is_guarded = true);
+    }
+
+    fn add_pairs(&mut self, share: &dyn Fn(&MountWriter<'_>, &MountWriter<'_>) -> bool) {
         let mut found: Vec<(AllocId, SharingPair)> = Vec::new();
         for own in self.allocs.values().flat_map(Alloc::writers) {
             for other in self.sharers(&own) {
-                if has_run(&own)
-                    && has_run(&other)
+                if share(&own, &other)
                     && own.competes_with(&other)
                     && own.policy_beside(&other) == WriterPolicy::One
                     && !own.has_same_program(&other)
@@ -104,7 +134,6 @@ impl AllocReconciler {
             alloc.pairs.insert(pair);
             self.dirty.insert(id);
         }
-        self.allocs.values_mut().for_each(|alloc| alloc.is_guarded = true);
     }
 
     /// The pairs of a new allocation: those that its job has here, which end with the last record of

@@ -9,7 +9,7 @@
 //!
 //! The holder follows from the recorded tasks, so a restart of the agent changes nothing. An
 //! allocation gets all its copies or none, so that two never wait for each other. `scans` finds the
-//! databases, and `sharing` stops all but the first of the services that run on one by then. Start at
+//! databases, and `sharing` decides about services that run side by side by then. Start at
 //! `AllocReconciler::update_wait`.
 
 use super::alloc::Alloc;
@@ -143,7 +143,7 @@ impl MountWriter<'_> {
 
     /// Whether the task was in its first start at that time, or had only just begun and had passed no
     /// check.
-    fn is_new(&self, at: Timestamp) -> bool {
+    pub(super) fn is_new(&self, at: Timestamp) -> bool {
         let state = &self.task.state;
         let mut checks = state.liveness.iter().chain(&state.readiness);
         if state.restarts > 0 || checks.any(|check| check.passing && check.since <= at) {

@@ -183,6 +183,18 @@ fn only_a_database_or_exclusive_keeps_a_second_service_waiting() {
 }
 
 #[test]
+fn a_batch_process_gets_no_database_while_its_service_is_updated() {
+    let mut dump = writer(2, "backup", "", "");
+    Arc::make_mut(&mut dump.spec).tasks[0].command = vec!["dump".to_owned()];
+    let mut bench = both(Some(POSTGRES), db(1), dump);
+    stop_for_update(&mut bench, 1, Vec::new());
+    bench.pass(5000);
+    bench.order(vec![db(3)], Vec::new());
+    bench.pass(1000);
+    assert_eq!(running(&bench), [3]);
+}
+
+#[test]
 fn a_service_waits_only_for_a_batch_job_that_runs_its_command_on_a_database() {
     for (contents, command, mount, waits) in [
         (POSTGRES, None, "", true),
@@ -207,13 +219,13 @@ fn a_service_waits_only_for_a_batch_job_that_runs_its_command_on_a_database() {
 }
 
 #[test]
-fn the_first_writer_gets_a_database_that_appears_later() {
+fn of_a_batch_server_and_a_service_on_an_empty_copy_one_gets_the_database() {
     let batch = |id| writer(id, "once", "", "");
     for (first, second, after, winner) in [
         (db(1), batch(2), 0, 1),
-        (batch(1), db(2), 200_000, 1),
-        (db(2), other(1), 200_000, 2),
-        (db(1), backup(2), 200_000, 1),
+        (batch(1), db(2), 0, 1),
+        (db(1), batch(2), 200_000, 1),
+        (batch(1), db(2), 200_000, 2),
     ] {
         let mut bench = both(Some(CopyContents::Empty), first, second);
         bench.pass(after);
@@ -304,18 +316,6 @@ fn the_holder_keeps_a_database_through_a_crash_a_reboot_and_an_update() {
 }
 
 #[test]
-fn a_batch_process_gets_no_database_while_its_service_is_updated() {
-    let mut dump = writer(2, "backup", "", "");
-    Arc::make_mut(&mut dump.spec).tasks[0].command = vec!["dump".to_owned()];
-    let mut bench = both(Some(POSTGRES), db(1), dump);
-    stop_for_update(&mut bench, 1, Vec::new());
-    bench.pass(5000);
-    bench.order(vec![db(3)], Vec::new());
-    bench.pass(1000);
-    assert_eq!(running(&bench), [3]);
-}
-
-#[test]
 fn a_database_is_not_kept_for_a_replacement_that_does_not_come() {
     let mut bench = both(Some(POSTGRES), db(1), other(2));
     stop_for_update(&mut bench, 1, Vec::new());
@@ -394,6 +394,19 @@ fn a_start_relies_on_no_earlier_scan() {
 }
 
 #[test]
+fn a_server_that_starts_after_its_backup_is_not_stopped() {
+    let mut bench = synced();
+    bench.world.disk.0 = Some(CopyContents::Empty);
+    bench.order(vec![backup(1), db(2)], Vec::new());
+    bench.pass(11_000);
+    bench.world.disk.0 = Some(POSTGRES);
+    bench.pass(30_000);
+    assert_eq!(running(&bench), [1, 2]);
+    bench.die(key(2, "web"), exit(1));
+    assert_eq!(running(&bench), [1, 2]);
+}
+
+#[test]
 fn a_pair_from_before_the_upgrade_shares_its_database_through_a_reboot_and_updates() {
     for (is_upgrade, expected) in [(false, vec![2]), (true, vec![1, 2])] {
         let mut bench = both(Some(CopyContents::Files), db(1), backup(2));
@@ -420,12 +433,10 @@ fn a_pair_from_before_the_upgrade_shares_its_database_through_a_reboot_and_updat
 }
 
 #[test]
-fn two_that_an_earlier_agent_has_left_on_a_database_run_until_one_restarts() {
+fn two_that_run_the_same_program_on_a_database_do_so_until_one_restarts() {
     let mut bench = both(Some(CopyContents::Files), db(1), other(2));
     bench.pass(100_000);
-    for task in bench.converge.allocs.values_mut().flat_map(|alloc| alloc.tasks.values_mut()) {
-        task.state.databases.insert(0, DatabaseKind::PostgreSql);
-    }
+    bench.converge.allocs.values_mut().for_each(|alloc| alloc.is_guarded = false);
     bench.world.disk.0 = Some(POSTGRES);
     bench.restart();
     bench.list();
