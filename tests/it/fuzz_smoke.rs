@@ -577,6 +577,7 @@ fn messages() {
     let grant = Grant { ports: [("http".parse().unwrap(), 20_000)].into(), ..Grant::default() };
     let assignment = Assignment {
         is_canary: false,
+        expected: Default::default(),
         id: AllocId(1),
         version: 1,
         index: 0,

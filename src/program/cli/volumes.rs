@@ -109,8 +109,10 @@ enum VolumeVerb {
     Recover(recover::RecoverVolumesArgs),
     /// Give up the data of a volume that is gone, so that its jobs start without it
     Reset {
-        /// The volume
-        #[arg(value_name = "NAME", value_parser = volume_name)]
+        /// The volume; with --node, also a host path, or JOB.INDEX:/PATH for an anonymous volume
+        #[arg(value_name = "NAME", value_parser = |text: &str| {
+            if is_place(text) { Ok(text.to_owned()) } else { volume_name(text) }
+        })]
         name: String,
         #[command(flatten)]
         scope: VolumeScope,
@@ -137,6 +139,11 @@ fn volume_name(text: &str) -> Result<String, String> {
         }
         _ => ClusterName::parse(NameKind::Volume, text).map(|name| name.text),
     }
+}
+
+/// Whether a name is a host path, or the path of an anonymous volume.
+fn is_place(name: &str) -> bool {
+    name.starts_with('/') || name.contains(":/")
 }
 
 pub(crate) async fn run(args: VolumeArgs, context: &Context) -> Outcome {
@@ -239,7 +246,10 @@ async fn status(name: &str, scope: &VolumeScope, context: &Context) -> Result<()
 }
 
 async fn reset(name: &str, scope: &VolumeScope, context: &Context) -> Result<(), Failure> {
-    let mut rows = scope.list(Some(name), false, context).await?.items;
+    let mut rows = Vec::new();
+    if !is_place(name) {
+        rows = scope.list(Some(name), false, context).await?.items;
+    }
     let is_there = |row: &VolumeRow| {
         row.record
             .as_ref()
@@ -257,7 +267,7 @@ async fn reset(name: &str, scope: &VolumeScope, context: &Context) -> Result<(),
     let full_name = volume.map_or(name, |row| row.name.as_str());
     let call = ApiCall::new(Method::POST, ["volumes", full_name, "reset"]).query(&query);
     let reset = context.client.json::<VolumeReset>(call).await.map_err(|failure| {
-        if failure.exit == Exit::NOT_FOUND { not_found(name) } else { failure }
+        if failure.exit == Exit::NOT_FOUND && !is_place(name) { not_found(name) } else { failure }
     })?;
     reset.warning.iter().for_each(|text| warn(text));
     context.output.value(&reset, || {

@@ -126,6 +126,7 @@ pub fn service(id: u64, tasks: Vec<TaskSpec>) -> Assignment {
     let spec = JobSpec::new("web".parse().unwrap(), JobKind::Service { replicas: 1 }, tasks);
     Assignment {
         is_canary: false,
+        expected: Default::default(),
         id: AllocId(id),
         version: 1,
         index: 0,

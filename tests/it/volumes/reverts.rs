@@ -1,8 +1,8 @@
 //! A job does not start on a disk that has gone back in time, nor on an old copy after the servers
 //! have.
 
-use crate::support::Cluster;
 use crate::support::shell::Shell;
+use crate::support::{Cluster, LONG, wait_until};
 
 const JOB: &str = "{ job: db, replicas: 1, command: [sleep, '999'], shutdown_delay: 0s, \
                    update: { min_healthy: 0s }, volumes: ['rows:d'] }";
@@ -51,6 +51,36 @@ fn a_job_waits_for_a_reset_if_only_the_disk_of_its_volume_was_reverted() {
     status.says(&["has the data of", "last had that of", "orch volume reset rows --node n1"]);
     shell.run("! orch exec db -- true; orch volume reset rows").ok();
     has_rows(&shell, "a");
+    shell.run("orch restart db").ok();
+}
+
+#[test]
+fn a_job_waits_for_the_directory_of_its_host_path_or_for_a_reset() {
+    let mut cluster = Cluster::secure(1);
+    cluster.agent("n1", &["--runtime", "process", "--volume-root", "/"]);
+    let shell = Shell::admin(&cluster);
+    // Paths below /tmp are no data.
+    let top = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let directory = top.path().join("db");
+    let path = directory.display();
+    shell.write("db.yaml", &JOB.replace("rows:", &format!("{path}:")));
+    shell.run(&format!("mkdir {path}; touch {path}/a; orch run db.yaml")).ok();
+    let reset = format!("orch volume reset {path} --node n1 -p default");
+    wait_until("the first stamp", LONG, || stamp_of(&directory).ok_or("there is none".into()));
+    shell.run(&reset).code(4).says(&["is not known to lack its data"]);
+    let waits = format!("orch status db | grep -F '{reset}'");
+
+    shell.run(&format!("orch stop db --wait; mv {path} {path}.disk; orch start db --detach")).ok();
+    shell.wait(&waits);
+    shell.run("orch status db").ok().says(&["lacks the data", "mount the disk", ":ro"]);
+    shell.run(&format!("[ ! -e {path} ]; mv {path}.disk {path}")).ok();
+    has_rows(&shell, "a");
+
+    shell.run(&format!("orch stop db --wait; rm -r {path}; mkdir {path}; touch {path}/b")).ok();
+    shell.run("orch start db --detach").ok();
+    shell.wait(&waits);
+    shell.wait(&reset);
+    has_rows(&shell, "b");
     shell.run("orch restart db").ok();
 }
 

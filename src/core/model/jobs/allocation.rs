@@ -19,6 +19,7 @@ use crate::values::resources::Resources;
 use crate::values::small_map::SmallMap;
 use crate::values::sparse::Sparse;
 use crate::volumes::data::DataMount;
+use crate::volumes::stamp::ExpectedData;
 use crate::volumes::volume::VolumeGrant;
 use crate::volumes::writers::DatabaseKind;
 
@@ -527,6 +528,9 @@ pub struct Assignment {
     /// Whether the allocation is a canary that is not promoted, which its series then show.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_canary: bool,
+    /// What its host paths and anonymous volumes must have.
+    #[serde(default, skip_serializing_if = "ExpectedData::is_empty")]
+    pub expected: ExpectedData,
 }
 
 /// An agent's report on an allocation. Always complete, so that repeated or missing reports do no

@@ -4,9 +4,13 @@
 //! record of it. It rises only on the leader's order, and only on a copy that is not behind that
 //! record, so an older copy never catches up. Writes after the last rise are not covered.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde::{Deserialize, Serialize};
 
+use super::data::DataMount;
 use super::volume::{CopyMark, VolumeId, VolumeIdentity};
+use crate::name::{NodeName, TaskName};
 use crate::time::{Millis, Timestamp};
 
 /// How many earlier branches a stamp names. Internal.
@@ -313,6 +317,36 @@ pub struct StampOrder {
     /// The agent writes only to a volume with this identity, and with this mark of 0.5.0.
     pub identity: VolumeIdentity,
     pub mark: Option<CopyMark>,
+}
+
+impl VolumeId {
+    /// What stands for a host path in orders and listings. With the node in it, two nodes that see
+    /// the same directory each have their own stamp on it.
+    pub fn of_host_path(node: &NodeName, path: &str) -> Self {
+        Self { name: format!("{node}:{path}"), is_process: false }
+    }
+}
+
+/// The reverse of [`VolumeId::of_host_path`]; none for the name of a volume.
+pub fn host_path_in(name: &str) -> Option<&str> {
+    Some(name.split_once(':')?.1).filter(|path| path.starts_with('/'))
+}
+
+/// The data outside of named volumes without which no task of an allocation starts.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExpectedData {
+    pub host_paths: BTreeMap<String, StampRecord>,
+    pub anonymous: BTreeSet<(TaskName, DataMount)>,
+}
+
+impl ExpectedData {
+    pub fn is_empty(&self) -> bool {
+        self.host_paths.is_empty() && self.anonymous.is_empty()
+    }
+
+    pub fn has_anonymous(&self, task: &TaskName, target: &str) -> bool {
+        self.anonymous.contains(&(task.clone(), DataMount::Anonymous(target.to_owned())))
+    }
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use crate::event::Event;
 use crate::images::{BlobClient, ImageResolver, config_for_node};
 use crate::model::images::image::{Image, ImageChoice, ImageRef};
 use crate::model::jobs::job::PullPolicy;
+use crate::model::volumes::volume::VolumeId;
 use crate::tasks::launch_spec::LaunchSpec;
 use crate::tasks::runtime::{Runtime, RuntimeError};
 use crate::volumes::handovers::HandoverStore;
@@ -94,6 +95,9 @@ impl TaskStart {
             if let Some(text) = self.runtime.take_start_warning(&self.order) {
                 let warning = converge::Event::Warning { key: self.order.key.clone(), text };
                 let _ = self.events.send(Event::Reconcile(warning)).await;
+            }
+            for path in spec.host_data_paths() {
+                stamps::record_start(&VolumeId::of_host_path(&self.order.owner.node, path));
             }
             for mount in &spec.volumes {
                 let Some(volume) = spec.volume_of(mount, None) else { continue };

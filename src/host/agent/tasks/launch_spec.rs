@@ -151,6 +151,8 @@ pub struct LaunchSpec {
     pub expected_volumes: BTreeMap<String, VolumeIdentity>,
     /// The grants of its allocation, with what else those volumes must have, by their names here.
     pub grants: BTreeMap<VolumeId, VolumeGrant>,
+    /// What the host paths and anonymous volumes of its allocation must have.
+    pub expected: crate::model::volumes::stamp::ExpectedData,
 }
 
 /// What the anonymous volumes of a task belong to.
@@ -256,6 +258,7 @@ impl LaunchSpec {
         let mut order = Self {
             expected_volumes,
             grants: grants.collect(),
+            expected: assignment.expected.clone(),
             key: TaskKey { alloc: assignment.id, task: task.clone() },
             owner: owner.clone(),
             generation: assignment.grant.generation,
@@ -528,6 +531,7 @@ mod tests {
             spec: spec.into(),
             owners: Vec::new(),
             is_canary: false,
+            expected: Default::default(),
         };
         let owner = TaskOwner { cluster_id: 1, node: "n1".parse().unwrap() };
         let task = "db".parse().unwrap();
@@ -549,8 +553,16 @@ mod tests {
         let id = AllocId(7);
         let spec = spec.into();
         let owners = Vec::new();
-        let assignment =
-            Assignment { id, version: 1, index: 0, grant, spec, owners, is_canary: false };
+        let assignment = Assignment {
+            id,
+            version: 1,
+            index: 0,
+            grant,
+            spec,
+            owners,
+            is_canary: false,
+            expected: Default::default(),
+        };
         let owner = TaskOwner { cluster_id: 1, node: "n1".parse().unwrap() };
         let task = "web".parse().unwrap();
         let bind = Ipv4Addr::LOCALHOST.into();
@@ -572,6 +584,7 @@ mod tests {
             let address = spec.cluster_task().map(|_| Ipv4Addr::new(10, 192, 0, 2));
             let assignment = Assignment {
                 is_canary: false,
+                expected: Default::default(),
                 id: AllocId(7),
                 version: 1,
                 index: 0,

@@ -16,6 +16,7 @@ use crate::backups::VolumeCopy;
 use crate::docker::VolumeOperation;
 use crate::event::Event;
 use crate::limits::{VOLUME_RESTORE_FREE_BYTES, VOLUME_STALL_MS};
+use crate::model::backups::MountName;
 use crate::model::values::validate::is_volume_name;
 use crate::model::volumes::volume::VolumeId;
 use crate::rpc::v1::session_frame::Frame;
@@ -39,6 +40,11 @@ impl AgentSession {
         incoming: &mut Streaming<SessionFrame>,
     ) -> Result<(), SessionFailure> {
         let action = VolumeAction::try_from(request.action).map_err(|_| unknown_operation())?;
+        if action == VolumeAction::List
+            && let Some(name) = MountName::parse(&request.name)
+        {
+            return self.list_mount(&name, &request).await;
+        }
         if !request.name.is_empty() && !is_volume_name(&request.name) {
             return Err(SessionFailure::refused("not a valid name of a volume".to_owned()));
         }
@@ -163,6 +169,9 @@ impl AgentSession {
         handovers.add_to(&mut volumes).await.map_err(|error| {
             SessionFailure::failed(format!("can't read the record of a move: {error}"))
         })?;
+        if let Some(runtime) = runtime {
+            volumes.extend(stamps::of_host_paths(&**runtime, &access.volume_roots, request).await);
+        }
         let mut anonymous = None;
         if let Some(query) = &request.anonymous {
             let EngineAccess { docker, tasks, .. } = self.engine().await?;

@@ -24,7 +24,8 @@ use crate::tasks::runtime::{Runtime, RuntimeError};
 /// The start of the text for a volume whose stamp can't be read.
 const UNREAD_STAMP: &str = "can't check that the disks of volume";
 
-/// Checks that each volume which the cluster knows on this node is still there, and has its data.
+/// Checks that each volume which the cluster knows on this node is still there, and that it and each
+/// host path has its data.
 ///
 /// # Errors
 /// One is not, or that can't be found out.
@@ -32,7 +33,7 @@ pub(crate) async fn check(runtime: &dyn Runtime, order: &LaunchSpec) -> Result<(
     for found in expected_volumes(runtime, order).await? {
         check_stamp(runtime, order, &found).await?;
     }
-    Ok(())
+    check_host_paths(runtime, order).await
 }
 
 /// Like [`check`], for a start that is checked again later. It only reads a stamp that the servers
@@ -44,11 +45,61 @@ pub(crate) async fn check_early(
     runtime: &dyn Runtime,
     order: &LaunchSpec,
 ) -> Result<(), RuntimeError> {
-    let mut records = order.grants.values().filter_map(|grant| grant.stamp.as_ref());
+    let records = order.grants.values().filter_map(|grant| grant.stamp.as_deref());
+    let mut records = records.chain(order.expected.host_paths.values());
     if records.any(|record| record.mismatch().is_some()) {
         return check(runtime, order).await;
     }
+    if order.spec.image().is_none() {
+        // The sandbox of a process is filled next, which fails without the directory.
+        check_host_paths(runtime, order).await?;
+    }
     expected_volumes(runtime, order).await.map(drop)
+}
+
+async fn check_host_paths(runtime: &dyn Runtime, order: &LaunchSpec) -> Result<(), RuntimeError> {
+    let node = &order.owner.node;
+    for path in order.spec.host_data_paths() {
+        let Some(record) = order.expected.host_paths.get(path) else { continue };
+        let name = VolumeId::of_host_path(node, path).name;
+        let listed = EngineVolume { name, ..EngineVolume::default() };
+        let recorded = record.stamp().at.to_rfc3339();
+        let why = match stamps::mismatch(runtime, &listed, Some(record)).await {
+            Err(why @ RuntimeError::Unavailable(_)) => return Err(why),
+            Err(why) => return Err(unread_stamp(order, path, &why)),
+            Ok(None) => continue,
+            Ok(Some(FoundStamp::Stamp(found))) => format!(
+                "has the data of {}, and its jobs last had that of {recorded}",
+                found.at.to_rfc3339()
+            ),
+            Ok(Some(_)) => format!("lacks the data that its jobs last had at {recorded}"),
+        };
+        let text = format!(
+            "the host path {path} on {node} {why} (if deployments replace that directory, add :ro or \
+             disposable: true to its mount); mount the disk with that data, or continue with what is \
+             there now, which deletes nothing: {}",
+            reset_command(order, path)
+        );
+        return Err(RuntimeError::VolumeNotReady(ReportKind::VolumeMissing, text));
+    }
+    Ok(())
+}
+
+/// The error for an anonymous volume with data that must not be made again.
+pub(crate) fn missing_anonymous(order: &LaunchSpec, target: &str) -> RuntimeError {
+    let text = format!(
+        "the anonymous volume at {target}, which had data, is missing on {}; mount the disk with it, \
+         or start with an empty one: {}",
+        order.owner.node,
+        reset_command(order, &format!("{}.{}:{target}", order.job.name, order.index))
+    );
+    RuntimeError::VolumeNotReady(ReportKind::VolumeMissing, text)
+}
+
+fn reset_command(order: &LaunchSpec, name: &str) -> String {
+    let is_plain = name.chars().all(|it| it.is_alphanumeric() || "/._-:".contains(it));
+    let word = if is_plain { name.into() } else { format!("'{}'", name.replace('\'', r"'\''")) };
+    format!("orch volume reset {word} --node {} -p {}", order.owner.node, order.job.project)
 }
 
 /// The other volumes of the task are new, disposable or without a record, and may be created.

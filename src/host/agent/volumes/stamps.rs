@@ -1,4 +1,5 @@
-//! When the stamps of named volumes (`model/volumes/stamp`) are read and written; `directory` has how.
+//! When the stamps of named volumes and host paths (`model/volumes/stamp`) are read and written;
+//! `directory` has how.
 //!
 //! The rise after a writer comes before the report of its end, since an operator may copy the
 //! directory at once. It continues only a stamp that this process has written on the leader's order.
@@ -6,6 +7,7 @@
 mod directory;
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use futures::StreamExt as _;
@@ -13,16 +15,17 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 pub(crate) use self::directory::DirectoryAction;
-use super::check::DirectoryRecords;
+use super::check::{DirectoryRecords, has_files};
 use super::locks::{self, LockKey};
-use super::store::VolumeLock;
+use super::store::{VolumeLock, blocking};
 use crate::model::time::{Millis, Timestamp};
 use crate::model::volumes::stamp::{
-    DataStamp, FoundStamp, StampAction, StampOrder, StampRecord, is_whole,
+    DataStamp, FoundStamp, StampAction, StampOrder, StampRecord, host_path_in, is_whole,
 };
 use crate::model::volumes::volume::{VolumeId, VolumeIdentity};
 use crate::rpc::v1::{EngineVolume, StagedCopy, VolumeRequest};
 use crate::rpc::{pack, unpack};
+use crate::tasks::host_paths::checked_path;
 use crate::tasks::runtime::{Runtime, RuntimeError};
 
 /// A file system or an engine that does not answer must not hold up a listing or a task's end.
@@ -67,11 +70,18 @@ pub struct StampRequest {
 }
 
 impl StampRequest {
+    pub(crate) fn host_path(&self) -> Option<PathBuf> {
+        host_path_in(&self.copy.name).map(PathBuf::from)
+    }
+
     pub(crate) async fn action(
         &self,
         records: &DirectoryRecords,
     ) -> Result<DirectoryAction, RuntimeError> {
-        let known = records.old_version(&self.copy, &self.listed).await;
+        let known = match self.host_path() {
+            Some(_) => Ok(None),
+            None => records.old_version(&self.copy, &self.listed).await,
+        };
         Ok(DirectoryAction {
             volume: VolumeId::of_copy(&self.copy.name, self.copy.is_process).0.name,
             action: self.action.clone(),
@@ -186,7 +196,8 @@ async fn obey(
     }
     let marks = listed.marks.as_ref().zip(order.mark);
     let is_reverted = marks.is_some_and(|(marks, mark)| mark.is_missing_from(&marks.times));
-    let (StampAction::Follow { record, rise }, false) = (&order.action, is_reverted) else {
+    let action = if is_reverted { &StampAction::Read } else { &order.action };
+    let StampAction::Follow { record, rise } = action else {
         return run(runtime, listed, StampAction::Read, false).await;
     };
     let StampHistory { written, since } = history(&id_of(listed));
@@ -202,14 +213,51 @@ async fn obey(
     follow(runtime, listed, StampAction::Follow { record: record.clone(), rise }, is_optional).await
 }
 
+fn orders_in(request: &VolumeRequest) -> impl Iterator<Item = StampOrder> {
+    request.stamp_orders.iter().filter_map(|one| unpack::<StampOrder>(one).ok())
+}
+
+/// Carries out the orders for host paths, which are listed like volumes.
+#[expect(clippy::disallowed_methods, reason = "the simulation mounts no host path")]
+pub(crate) async fn of_host_paths(
+    runtime: &dyn Runtime,
+    roots: &[PathBuf],
+    request: &VolumeRequest,
+) -> Vec<EngineVolume> {
+    let mut all = Vec::new();
+    let choose = async {
+        for order in orders_in(request) {
+            let Some(path) = host_path_in(&order.id.name).map(str::to_owned) else { continue };
+            let is_first =
+                matches!(&order.action, StampAction::Follow { record, .. } if record.is_first());
+            let roots = roots.to_vec();
+            let is_meant = blocking(move || {
+                Ok(match checked_path(&path, &roots, None) {
+                    // Without a file it has nothing to lose, and may be a bare mount point.
+                    Ok(top) => !is_first || (top.is_dir() && has_files(&top, &[]).unwrap_or(true)),
+                    // A link that a task has made may lead out of the roots.
+                    Err(_) => !is_first && !PathBuf::from(path).exists(),
+                })
+            });
+            if is_meant.await.unwrap_or(false) {
+                // The leader orders no rise after a writer that has had one.
+                all.push(EngineVolume { name: order.id.name, mounted: true, ..Default::default() });
+            }
+        }
+    };
+    let _ = tokio::time::timeout(TIMEOUT, choose).await;
+    add_to(runtime, &mut all, request).await;
+    all
+}
+
 /// Adds the stamps that a request asks for to the volumes of a runtime.
 pub(crate) async fn add_to(
     runtime: &dyn Runtime,
     volumes: &mut [EngineVolume],
     request: &VolumeRequest,
 ) {
-    let orders = request.stamp_orders.iter().filter_map(|one| unpack::<StampOrder>(one).ok());
-    let orders = &BTreeMap::from_iter(orders.map(|order| (order.id.copy(order.number), order)));
+    let orders = orders_in(request).map(|order| (order.id.copy(order.number), order));
+    let orders = &BTreeMap::from_iter(orders);
     let is_single = !request.name.is_empty();
     let mut each = Vec::new();
     for listed in volumes.iter_mut().filter(|one| one.job.is_empty() && !one.has_driver) {

@@ -13,6 +13,8 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use orch_copier::{CopyChannel, TreeReceiver, TreeSender, measure, usable_bytes};
 use parking_lot::Mutex;
+use rustix::fs::{Access, access};
+use rustix::io::Errno;
 use tokio::sync::mpsc;
 
 use super::check::{DirectoryRecords, VolumePlace, mounts_in};
@@ -217,10 +219,19 @@ pub(crate) async fn stamp_directory(
     let staged = request.staged.map(|staged| StagingDirectory::new(&directory, staged).contents());
     let top = staged.unwrap_or(directory);
     blocking(move || {
+        // That a host path can't be read does not show that it lacks its stamp.
+        if request.host_path().is_some() && is_denied(&top, Access::READ_OK) {
+            return Ok(None);
+        }
         let _lock = request.lock;
         action.apply(VolumePlace { top: &top, host_root: Path::new("/"), on_host: &top }).map(Some)
     })
     .await
+}
+
+/// Whether the agent lacks this access to a path. Blocks.
+pub(crate) fn is_denied(path: &Path, wanted: Access) -> bool {
+    matches!(access(path, wanted), Err(Errno::ACCESS | Errno::ROFS))
 }
 
 /// Refuses a directory whose removal would delete files elsewhere. Blocks.

@@ -16,7 +16,7 @@ use crate::http::extract::{IdempotencyKey, Params, PathParam};
 use crate::http::reply::ProblemResponse;
 use crate::http::routes::{Route, route};
 use crate::model::access::{Kind, Permission, Verb};
-use crate::model::name::{JobId, NodeName, ProjectName};
+use crate::model::name::{NodeName, ProjectName};
 use crate::model::nodes::node::Node;
 use crate::model::projects::ownership::{ClusterName, NameKind};
 use crate::model::projects::project::ProjectState;
@@ -25,8 +25,7 @@ use crate::model::volumes::volume::{VolumeId, recover_command};
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::{EngineVolume, VolumeAction, VolumeRequest};
 use crate::state::volumes::{
-    AnonymousMount, CopyCondition, CopyId, OperationKind, OperationOrder, OperationVolume,
-    VolumeChange,
+    AnonymousMount, CopyId, CopyLoss, OperationKind, OperationOrder, OperationVolume, VolumeChange,
 };
 use crate::view::query::WriteHeaders;
 use crate::view::volumes::operation::OperationRow;
@@ -401,27 +400,8 @@ pub(super) async fn remove_volume(
         if is_inactive || volume.job.is_empty() {
             context.propose(&caller, None, VolumeChange::Removed { id, copy }.into()).await?;
         }
-        if !is_inactive && let Some(change) = anonymous_removal(&catalog, &volume, &node) {
-            context.propose(&caller, None, change.into()).await?;
-        }
     }
     Ok((StatusCode::NO_CONTENT, headers).into_response())
-}
-
-/// The change that ends the warning of a job which has dropped an anonymous volume.
-fn anonymous_removal(
-    catalog: &VolumeCatalog,
-    volume: &EngineVolume,
-    node: &NodeName,
-) -> Option<VolumeChange> {
-    let job: JobId = volume.job.parse().ok()?;
-    let replica = volume.replica?;
-    let state = &catalog.state;
-    // A node that the replica has left may have an older volume for the same path.
-    if state.dropped_volume_node(&job, replica, &volume.target) != Some(node) {
-        return None;
-    }
-    Some(VolumeChange::AnonymousRemoved { job, replica, target: volume.target.clone() })
 }
 
 /// The recorded copies on a node that have this name, and are the project's.
@@ -441,7 +421,7 @@ pub(super) fn own_records(
 /// Deletes nothing.
 #[utoipa::path(
     post, path = "/v1/volumes/{name}/reset", tag = "volumes",
-    params(("name" = String, Path, description = "The volume's name in the engine"), ResetVolume, WriteHeaders),
+    params(("name" = String, Path, description = "The volume's name in the engine; with `node`, also a host path, or `JOB.INDEX:/PATH` for an anonymous volume"), ResetVolume, WriteHeaders),
     responses((status = 200, body = VolumeReset)),
 )]
 pub(super) async fn reset_volume(
@@ -454,6 +434,12 @@ pub(super) async fn reset_volume(
     let project = crate::control::project(query.project.as_deref())?;
     let catalog = VolumeCatalog::read(&context).await?;
     let state = &catalog.state;
+    if name.contains('/') {
+        let (node, change) =
+            super::places::reset(state, &caller, project, &name, query.node.as_ref())?;
+        context.propose(&caller, key, change.into()).await?;
+        return Ok(Json(VolumeReset { name, nodes: vec![node.to_string()], warning: None }));
+    }
     let only = query.node.as_ref().map(|node| known_node(state, node)).transpose()?;
     let mut copies = Vec::new();
     for node in catalog.nodes_with(|other, _| other == name) {
@@ -471,7 +457,9 @@ pub(super) async fn reset_volume(
     let copies: Vec<_> =
         copies.into_iter().filter(|(other, _)| *other == id).map(|(_, copy)| copy).collect();
     let volume = state.volumes().get(&id).ok_or_else(|| Problem::not_found("volume", &name))?;
-    let is_replaced = |copy: &&CopyId| state.copy_status(volume, copy) == CopyCondition::Replaced;
+    let is_replaced = |copy: &&CopyId| {
+        matches!(state.copy_loss(volume, copy), Some(CopyLoss::Replaced | CopyLoss::Older))
+    };
     let waiting = volume.users.values().filter(|user| copies.iter().any(|lost| user.has(lost)));
     let spare = volume
         .kept_copies()
@@ -519,7 +507,8 @@ pub(super) async fn save_volume(
     target.check_whole()?;
     target.check_exchanged()?;
     let mut headers = HeaderMap::new();
-    if target.catalog.is_rolled_back(&target.volume, &target.node.name) {
+    // A script would put older data in place of the file with the newest.
+    if target.catalog.is_older_and_unused(&target.volume, &target.node.name) {
         headers.insert(WARNING_HEADER, HeaderValue::from_static("this copy may lack later writes"));
     } else if target.catalog.is_replaced(&target.volume, &target.node.name) {
         let name = &target.volume.name;

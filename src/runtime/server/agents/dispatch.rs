@@ -18,8 +18,8 @@ use crate::state::machine::query::prefetch;
 /// The last order that an agent received for an allocation, with its generation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum LastSentOrder {
-    /// Assigned to run, and whether as a canary.
-    Run(u64, bool),
+    /// Assigned to run; whether as a canary, and how many anonymous volumes have to be there.
+    Run(u64, bool, usize),
     /// Ordered to stop.
     Stop(u64),
     /// Ended; the agent keeps its logs until it has to delete them.
@@ -30,7 +30,10 @@ impl LastSentOrder {
     fn of(state: &State, alloc: &Allocation) -> LastSentOrder {
         match alloc.desired {
             _ if alloc.ended() => LastSentOrder::Ended,
-            Desired::Run => LastSentOrder::Run(alloc.grant.generation, state.is_canary(alloc)),
+            Desired::Run => {
+                let anonymous = state.expected_anonymous(alloc).count();
+                LastSentOrder::Run(alloc.grant.generation, state.is_canary(alloc), anonymous)
+            }
             Desired::Stop(_) => LastSentOrder::Stop(alloc.grant.generation),
         }
     }

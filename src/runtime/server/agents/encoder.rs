@@ -34,10 +34,11 @@ pub(crate) struct AssignmentEncoder {
 impl AssignmentEncoder {
     /// The same bytes as those of [`codec::to_bytes`].
     pub(crate) fn encode(&mut self, assignment: &Assignment) -> Result<Vec<u8>, CodecError> {
-        let Assignment { id, version, index, grant, spec, owners, is_canary } = assignment;
+        let Assignment { id, version, index, grant, spec, owners, is_canary, expected } =
+            assignment;
         let has_own_spec =
             grant.attempt.is_some() || grant.isolated_as.is_some() || grant.mesos_task.is_some();
-        if has_own_spec || !owners.is_empty() || *is_canary {
+        if has_own_spec || !owners.is_empty() || *is_canary || !expected.is_empty() {
             return codec::to_bytes(assignment);
         }
         if self.bytes > CACHE_BYTES {

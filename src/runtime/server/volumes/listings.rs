@@ -22,7 +22,7 @@ use crate::model::name::{NodeName, ProjectName};
 use crate::model::nodes::node::{Node, NodeState};
 use crate::model::projects::ownership::{ClusterName, NameKind};
 use crate::model::values::validate::is_volume_name;
-use crate::model::volumes::stamp::{FoundStamp, StampAction, StampOrder};
+use crate::model::volumes::stamp::{FoundStamp, StampAction, StampOrder, host_path_in};
 use crate::model::volumes::volume::{VolumeEvent, VolumeId, VolumeIdentity};
 use crate::rpc::pack;
 use crate::rpc::v1::session_frame::Frame;
@@ -84,7 +84,8 @@ impl ListingSchedule {
     fn follow(&mut self, state: &State, peers: &AgentPeers) {
         let table = state.volumes();
         // A move of anonymous volumes has no record of a volume, and may leave staged copies.
-        let is_unused = table.is_empty() && table.moves().next().is_none();
+        let is_unused =
+            table.is_empty() && table.moves().next().is_none() && !table.has_host_paths();
         if is_unused && table.awaited().is_empty() && table.writes_lost_at().is_none() {
             *self = Self::default();
             return;
@@ -110,8 +111,10 @@ impl ListingSchedule {
                 Event::AllocChanged { alloc, node, change, message, .. } => {
                     let is_due = matches!(change, AllocChange::Status | AllocChange::Restarted)
                         || message.report_kind() == Some(ReportKind::VolumeMissing);
-                    if is_due
-                        && state.alloc(*alloc).is_some_and(|one| !one.grant.volumes.is_empty())
+                    let Some(alloc) = state.alloc(*alloc) else { continue };
+                    // A task reports its host paths after its start.
+                    if (is_due && !alloc.grant.volumes.is_empty())
+                        || state.host_paths_of(alloc).any(|(_, it)| is_due || it.stamp.is_first())
                     {
                         self.add(node, BATCH_DELAY);
                     }
@@ -235,6 +238,11 @@ impl VolumeListings {
         self.consensus.views().borrow().state.clone()
     }
 
+    fn orders(&self, state: &State, node: &NodeName) -> Vec<StampOrder> {
+        let now = self.consensus.state_time();
+        [state.stamp_orders(node, now), state.host_path_orders(node, now)].concat()
+    }
+
     /// Returns the time until the node's next listing; none if it has no copy.
     async fn record(&self, node: &Node) -> Result<Option<Duration>, VolumeListingError> {
         let state = self.state();
@@ -246,7 +254,7 @@ impl VolumeListings {
         // An agent that has started before its engine must not end the wait with half a listing.
         let is_engine_awaited =
             state.volumes().awaited().contains(&node.name) && node.engine_down_since().is_some();
-        let orders = state.stamp_orders(&node.name, self.consensus.state_time());
+        let orders = self.orders(&state, &node.name);
         drop(state);
         let has_containers = node.lists_volumes() && (node.has_engine() || is_engine_awaited);
         let has_processes = node.runtimes.contains("process");
@@ -267,6 +275,10 @@ impl VolumeListings {
         }
         let state = self.state();
         let ending = ending_requests(&state, &node.name, &volumes);
+        let host_paths = volumes
+            .iter()
+            .filter_map(|one| Some((host_path_in(&one.name)?.to_owned(), stamp_of(&state, one)?)));
+        let host_paths = host_paths.collect();
         let volumes = recorded(&state, &node.name, volumes);
         let listing = VolumeListing {
             node: node.name.clone(),
@@ -275,6 +287,7 @@ impl VolumeListings {
             has_containers,
             has_processes,
             volumes,
+            host_paths,
         };
         if state.is_changed_by(&listing) {
             let command = Command::from(VolumeChange::Listed(listing));
@@ -286,13 +299,13 @@ impl VolumeListings {
         let missing =
             Duration::from_millis(fault::number("MISSING_VOLUME_MS", MISSING_INTERVAL_MS));
         let of_copies = copies.map(|(_, copy)| if copy.is_gone() { missing } else { INTERVAL });
-        let next = state.stamp_orders(&node.name, self.consensus.state_time());
+        let next = self.orders(&state, &node.name);
         let of_stamps = next.iter().filter_map(|one| {
             // An agent that can't write a stamp is not asked at once again.
             let is_repeated = orders.iter().any(|old| is_repetition(old, one));
             match &one.action {
                 StampAction::Follow { record, rise } if !record.is_due() => {
-                    rise.map(|_| STAMP_INTERVAL)
+                    (rise.is_some() || record.mismatch().is_some()).then_some(STAMP_INTERVAL)
                 }
                 _ if state
                     .volumes()
@@ -469,6 +482,7 @@ mod tests {
             since: 1,
             has_containers: true,
             has_processes: false,
+            host_paths: Vec::new(),
             volumes: vec![found_volume(volume, ProjectName::default())],
         };
         crate::tests::apply(&mut state, Command::RegisterNode { spec });

@@ -68,11 +68,9 @@ pub(crate) async fn start(
     let request = PauseRequest { target, max };
     let name = container_name(record);
     let mut causes = Vec::new();
-    let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-    if let Some(own) = own_container(&mounts) {
-        match start_from_own_image(engine, own, &name, &request).await {
+    if let Some(agent) = own_container(engine).await? {
+        match start_from_own_image(engine, &agent, &name, &request).await {
             Ok(guard) => return Ok(guard.into()),
-            // The agent's container may be of another engine.
             Err(error) => causes.push(no_container("the agent's image", &error)),
         }
         let _ = create::remove(engine, &name, false).await;
@@ -142,20 +140,32 @@ fn container_name(record: &str) -> String {
 }
 
 /// The ID of the container with this table of mounts: Docker mounts `ID/hostname` into each.
-pub(in crate::docker) fn own_container(mounts: &str) -> Option<&str> {
+fn own_container_id(mounts: &str) -> Option<&str> {
     let source = mounts.lines().find_map(|line| line.split_once("/hostname /etc/hostname "))?.0;
     source.rsplit('/').next().filter(|id| id.len() == 64)
+}
+
+/// The engine's description of the container in which the agent runs.
+pub(in crate::docker) async fn own_container(
+    engine: &Engine,
+) -> Result<Option<Value>, RuntimeError> {
+    let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+    let Some(id) = own_container_id(&mounts) else { return Ok(None) };
+    match engine.get(&format!("/containers/{id}/json")).await {
+        // It is a container of another engine.
+        Err(RuntimeError::NotFound(_)) => Ok(None),
+        found => found.map(Some),
+    }
 }
 
 /// The child processes of an agent in a container end with it. So its guard is another container,
 /// with the same image, user and mounts.
 async fn start_from_own_image(
     engine: &Engine,
-    own: &str,
+    agent: &Value,
     name: &str,
     request: &PauseRequest,
 ) -> Result<PauseGuard, RuntimeError> {
-    let agent: Value = engine.get(&format!("/containers/{own}/json")).await?;
     let text = |value: &Value| value.as_str().map(str::to_owned);
     let list = |value: &Value| value.as_array().map(|all| all.iter().filter_map(text).collect());
     let program = std::env::current_exe().map_err(failed)?.display().to_string();
@@ -355,8 +365,8 @@ mod tests {
         let others = format!("8 1 0:5 / /docker/containers/{}/mounts/shm rw\n", "b".repeat(64));
         let mounts =
             format!("{others}9 1 8:1 /docker/containers/{own}/hostname /etc/hostname rw\n");
-        assert_eq!(own_container(&mounts), Some(own.as_str()));
-        assert_eq!(own_container(&others), None);
-        assert_eq!(own_container("9 1 8:1 /etc/hostname /etc/hostname rw\n"), None);
+        assert_eq!(own_container_id(&mounts), Some(own.as_str()));
+        assert_eq!(own_container_id(&others), None);
+        assert_eq!(own_container_id("9 1 8:1 /etc/hostname /etc/hostname rw\n"), None);
     }
 }

@@ -90,9 +90,9 @@ impl Docker {
         command: &ExecSpec,
     ) -> Result<(), RuntimeError> {
         let engine = &self.engine;
-        let mut body = create::checked_body(engine, order, &self.settings.allowed).await?;
         self.check_restored(order).await?;
         check::check(self, order).await?;
+        let mut body = create::checked_body(engine, order, &self.settings.allowed).await?;
         owners::prepare_volumes(engine, order).await?;
         wait_for_exchanges(engine, &body).await?;
         let expected = ExpectedVolumes::mark(engine, order, &mut body).await?;

@@ -3,8 +3,6 @@
 //! A container without a network runs the agent's own program: from the agent's image, or else from
 //! the host's root, which is mounted read-only. The image for that only has links to its libraries.
 
-#![expect(clippy::disallowed_methods, reason = "the simulation has its own runtimes")]
-
 use std::ffi::OsStr;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -30,7 +28,7 @@ use crate::agent::tasks::runtime::RuntimeError;
 use crate::agent::volumes::check::{DirectoryRecords, VolumePlace, mounts_in};
 use crate::agent::volumes::locks::{self, LockKey};
 use crate::agent::volumes::stamps::{DirectoryAction, StampRequest};
-use crate::agent::volumes::store::{blocking, stamp_directory};
+use crate::agent::volumes::store::{blocking, is_denied, stamp_directory};
 use crate::env::Offload;
 use crate::model::volumes::stamp::{FileSystemType, FoundStamp};
 
@@ -80,6 +78,14 @@ impl Docker {
         &self,
         request: StampRequest,
     ) -> Result<Option<FoundStamp>, RuntimeError> {
+        if let Some(directory) = request.host_path() {
+            let path = directory.clone();
+            let wanted = Access::READ_OK | Access::WRITE_OK;
+            if blocking(move || Ok(is_denied(&path, wanted))).await? && self.has_helper().await? {
+                return self.stamp_in_container(request, directory).await;
+            }
+            return stamp_directory(request, directory, &self.settings.data_dir).await;
+        }
         let volume: Value = self.engine.get(&format!("/volumes/{}", request.copy.name)).await?;
         if has_driver(&volume) {
             return Ok(None);
@@ -90,14 +96,25 @@ impl Docker {
         if is_root && blocking(move || Ok(access(parent, Access::WRITE_OK).is_ok())).await? {
             return stamp_directory(request, directory, &self.settings.data_dir).await;
         }
+        if !request.is_optional && !self.has_helper().await? {
+            return Ok(Some(FoundStamp::Unsupported(FileSystemType::default())));
+        }
+        self.stamp_in_container(request, directory).await
+    }
+
+    /// The virtual machine of Docker Desktop has all volumes and their labels on one disk.
+    async fn has_helper(&self) -> Result<bool, RuntimeError> {
+        Ok(!self.settings.no_volume_disks
+            && self.engine.info().await?["OperatingSystem"] != "Docker Desktop")
+    }
+
+    async fn stamp_in_container(
+        &self,
+        request: StampRequest,
+        directory: PathBuf,
+    ) -> Result<Option<FoundStamp>, RuntimeError> {
         if request.is_optional {
             return Ok(None);
-        }
-        // The virtual machine of Docker Desktop has all volumes and their labels on one disk.
-        if self.settings.no_volume_disks
-            || self.engine.info().await?["OperatingSystem"] == "Docker Desktop"
-        {
-            return Ok(Some(FoundStamp::Unsupported(FileSystemType::default())));
         }
         let records = DirectoryRecords::new(&self.settings.data_dir, Offload::Threads);
         let action = request.action(&records).await?;
@@ -133,16 +150,10 @@ async fn program(engine: &Engine) -> Result<(String, String), RuntimeError> {
     let path = std::env::current_exe().map_err(failed)?.display().to_string();
     // A package has replaced the program, and is about to restart the agent.
     let mut path = path.trim_end_matches(" (deleted)").to_owned();
-    let mounts = blocking(|| std::fs::read_to_string("/proc/self/mountinfo")).await?;
-    if let Some(own) = own_container(&mounts) {
-        match engine.get::<Value>(&format!("/containers/{own}/json")).await {
-            Ok(agent) => match mounted_from(&agent, &path) {
-                Some(on_host) => path = on_host,
-                None => return Ok((agent["Image"].as_str().unwrap_or_default().to_owned(), path)),
-            },
-            // The engine runs in the same container as the agent.
-            Err(RuntimeError::NotFound(_)) => {}
-            Err(error) => return Err(error),
+    if let Some(agent) = own_container(engine).await? {
+        match mounted_from(&agent, &path) {
+            Some(on_host) => path = on_host,
+            None => return Ok((agent["Image"].as_str().unwrap_or_default().to_owned(), path)),
         }
     }
     let _lock = locks::exclusive(LockKey::StampImage).await;

@@ -181,7 +181,7 @@ impl DirectoryAction {
             is_other_disk: is_other_disk(place, self.known.as_ref()),
         };
         let top = match StampedDirectory::open(place.top, &attribute) {
-            Err(Errno::NOENT) => return Ok(FoundStamp::MissingDisk(String::new())),
+            Err(Errno::NOENT | Errno::NOTDIR) => return Ok(FoundStamp::MissingDisk(String::new())),
             Err(error) if is_unsupported(error) => {
                 let found = absent(file_system()?);
                 let is_due = self.action.next(&found).is_some();

@@ -155,9 +155,9 @@ impl Agent {
     fn take_run(into: &mut BTreeMap<AllocId, LastSentOrder>, run: &[bytes::Bytes]) {
         for bytes in run {
             let order: Assignment = codec::from_bytes(bytes).expect("an assignment");
-            let old =
-                into.insert(order.id, LastSentOrder::Run(order.grant.generation, order.is_canary));
-            if let Some(LastSentOrder::Run(before, _) | LastSentOrder::Stop(before)) = old {
+            let sent = LastSentOrder::Run(order.grant.generation, order.is_canary, 0);
+            let old = into.insert(order.id, sent);
+            if let Some(LastSentOrder::Run(before, ..) | LastSentOrder::Stop(before)) = old {
                 assert!(before < order.grant.generation, "an order is newer than the one before");
             }
         }
@@ -166,7 +166,7 @@ impl Agent {
     fn take_stop(into: &mut BTreeMap<AllocId, LastSentOrder>, stop: &[v1::StopOrder]) {
         for order in stop {
             let old = into.insert(AllocId(order.alloc), LastSentOrder::Stop(order.generation));
-            if let Some(LastSentOrder::Run(before, _) | LastSentOrder::Stop(before)) = old {
+            if let Some(LastSentOrder::Run(before, ..) | LastSentOrder::Stop(before)) = old {
                 assert!(before < order.generation, "an order is newer than the one before");
             }
         }

@@ -1,0 +1,273 @@
+//! The records of the stamps on host directories, and what an agent has to find before a start.
+//!
+//! A record begins when a running task reports the path, and ends when no job needs it any more. The
+//! first stamp goes only on a directory that has a file and a writer; until then nothing is compared.
+//! Who has written those files does not matter: their times show neither that, nor whether a task of
+//! an earlier version has.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::jobs::allocation::{AllocStatus, Allocation, ReportKind, StopReason};
+use crate::model::jobs::job::{JobSpec, TaskSpec};
+use crate::model::name::{JobId, NodeName, TaskName};
+use crate::model::reason::Reason;
+use crate::model::time::Timestamp;
+use crate::model::volumes::data::DataMount;
+use crate::model::volumes::stamp::{
+    ExpectedData, FoundStamp, StampAction, StampOrder, StampRecord,
+};
+use crate::model::volumes::volume::{VolumeEvent, VolumeId, VolumeIdentity};
+use crate::state::machine::cost;
+use crate::state::{AllocChange, ApplyContext, Event, Rejected, RejectedCode, State};
+use crate::volumes::AnonymousMount;
+
+/// A path of a node's host with data.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HostPathRecord {
+    pub stamp: StampRecord,
+    /// Those whose tasks have reported it.
+    pub jobs: BTreeSet<JobId>,
+}
+
+impl HostPathRecord {
+    /// Whether the directory has an older or a forked stamp.
+    fn is_outdated(&self) -> bool {
+        self.stamp.mismatch().and_then(FoundStamp::stamp).is_some()
+    }
+}
+
+/// Marathon's apps and Mesos' tasks have their own rules.
+fn checked_paths<'s>(alloc: &Allocation, spec: &'s JobSpec) -> impl Iterator<Item = &'s str> {
+    let is_checked = alloc.grant.mesos_task.is_none() && !spec.is_from_marathon();
+    let tasks = if is_checked { &spec.tasks[..] } else { &[] };
+    tasks.iter().flat_map(TaskSpec::host_data_paths)
+}
+
+impl State {
+    /// The recorded paths of a node.
+    pub fn host_paths_on<'s>(
+        &'s self,
+        node: &'s NodeName,
+    ) -> impl Iterator<Item = (&'s str, &'s HostPathRecord)> {
+        let all = self.volumes.host_paths.range((node.clone(), String::new())..);
+        let here = all.take_while(move |((other, _), _)| other == node);
+        here.map(|((_, path), record)| (path.as_str(), record))
+    }
+
+    /// Those that an allocation can write to.
+    pub fn host_paths_of<'s>(
+        &'s self,
+        alloc: &'s Allocation,
+    ) -> impl Iterator<Item = (&'s str, &'s HostPathRecord)> {
+        self.host_paths_on(&alloc.node).filter(move |(path, _)| self.writes_path(alloc, path))
+    }
+
+    fn writes_path(&self, alloc: &Allocation, path: &str) -> bool {
+        // A mount becomes disposable in place.
+        let current = || Some(self.job(&alloc.job)?.policies_of(alloc.version));
+        let spec = alloc.own_spec.as_ref().or_else(current);
+        spec.is_some_and(|spec| checked_paths(alloc, spec).any(|own| own == path))
+    }
+
+    fn path_writers<'s>(
+        &'s self,
+        node: &NodeName,
+        path: &'s str,
+    ) -> impl Iterator<Item = &'s Allocation> + use<'s> {
+        self.allocs_on(node).map(|alloc| &**alloc).filter(move |it| self.writes_path(it, path))
+    }
+
+    fn needs_path(&self, id: &JobId, node: &NodeName, path: &str) -> bool {
+        let mount = DataMount::HostPath(path.to_owned());
+        self.job(id).is_some_and(|job| {
+            let mut here = job.data_homes.values().filter(|home| home.node == *node);
+            here.any(|home| {
+                self.is_needed(job, job.spec(), home)
+                    && home.mounts(job.spec()).any(|own| *own == mount)
+            })
+        })
+    }
+
+    /// What the next listing of a node does with the stamps of its host paths.
+    pub fn host_path_orders(&self, node: &NodeName, now: Timestamp) -> Vec<StampOrder> {
+        let each = self.host_paths_on(node).filter_map(|(path, known)| {
+            let record = known.stamp.clone();
+            let is_written = self.path_writers(node, path).any(|alloc| {
+                // An agent raises a stamp itself when a writer ends, but writes no first one.
+                let at = if record.is_first() { Some(alloc.changed_at) } else { alloc.began_at };
+                alloc.began_at.is_some() && (!alloc.ended() || at >= Some(record.stamp().at))
+            });
+            (is_written || !record.is_first()).then(|| StampOrder {
+                id: VolumeId::of_host_path(node, path),
+                number: 0,
+                action: StampAction::Follow { record, rise: is_written.then_some(now) },
+                identity: VolumeIdentity::default(),
+                mark: None,
+            })
+        });
+        each.collect()
+    }
+
+    /// Whether a node has listed an outdated host directory; none if a task writes to another.
+    pub(in crate::volumes) fn has_only_older_paths(&self, node: &NodeName) -> Option<bool> {
+        let mut stamped = self.host_paths_on(node).filter(|(_, known)| !known.stamp.is_first());
+        stamped.try_fold(false, |has_older, (path, known)| {
+            let runs = self.path_writers(node, path).any(|it| it.status == AllocStatus::Running);
+            (known.is_outdated() || !runs).then_some(has_older || known.is_outdated())
+        })
+    }
+
+    /// The anonymous volumes with data that the replica of an allocation has on its node.
+    pub fn expected_anonymous<'s>(
+        &'s self,
+        alloc: &'s Allocation,
+    ) -> impl Iterator<Item = &'s (TaskName, DataMount)> {
+        let home =
+            self.spec_of(alloc).and_then(|spec| self.data_home(&alloc.job, spec, alloc.index));
+        let here = home.into_iter().filter(move |home| home.node == alloc.node);
+        here.flat_map(|home| &home.mounts).filter(|(_, mount)| mount.is_anonymous())
+    }
+
+    pub(crate) fn expected_data(&self, alloc: &Allocation, spec: &JobSpec) -> ExpectedData {
+        let host_paths = checked_paths(alloc, spec).filter_map(|path| {
+            let known = self.volumes.host_paths.get(&(alloc.node.clone(), path.to_owned()))?;
+            (!known.stamp.is_first()).then(|| (path.to_owned(), known.stamp.clone()))
+        });
+        let anonymous = self.expected_anonymous(alloc).cloned().collect();
+        ExpectedData { host_paths: host_paths.collect(), anonymous }
+    }
+}
+
+impl ApplyContext<'_> {
+    /// Follows the report of an allocation, once its job has the home.
+    pub(crate) fn record_host_paths(&mut self, alloc: &Allocation) {
+        for mount in alloc.tasks.values().flat_map(|task| task.data.iter().flatten()) {
+            let DataMount::HostPath(path) = mount else { continue };
+            let key = (alloc.node.clone(), path.clone());
+            self.work.add(cost::LOOKUP);
+            let known = self.state.volumes.host_paths.get(&key);
+            if known.is_none_or(|known| !known.jobs.contains(&alloc.job))
+                && self.state.needs_path(&alloc.job, &alloc.node, path)
+                && let Some(stamp) = self.first_stamp()
+            {
+                let first = HostPathRecord { stamp, jobs: BTreeSet::new() };
+                let known = self.state.volumes.host_paths.entry(key).or_insert(first);
+                known.jobs.insert(alloc.job.clone());
+            }
+        }
+    }
+
+    /// Ends the records that no job needs, so that the next one starts with what is there.
+    pub(in crate::volumes) fn prune_host_paths(&mut self, node: &NodeName) {
+        let all = self.state.host_paths_on(node).map(|(path, it)| (path.to_owned(), it.clone()));
+        for (path, mut known) in Vec::from_iter(all) {
+            self.work.add_each(known.jobs.len(), cost::LOOKUP);
+            known.jobs.retain(|id| self.state.needs_path(id, node, &path));
+            if known.jobs.is_empty() {
+                self.forget_host_path(node, &path);
+            } else {
+                self.state.volumes.host_paths.insert((node.clone(), path), known);
+            }
+        }
+    }
+
+    /// Ends a record, also for the allocations that wait because of it.
+    pub(in crate::volumes) fn forget_host_path(&mut self, node: &NodeName, path: &str) {
+        let known = self.state.volumes.host_paths.remove(&(node.clone(), path.to_owned()));
+        if known.is_some_and(|known| !known.stamp.is_first()) {
+            self.renew_path_writers(node, path, false);
+        }
+    }
+
+    /// Sends a changed record to the agent of a path's writers. `must_stop`: stops those that run.
+    fn renew_path_writers(&mut self, node: &NodeName, path: &str, must_stop: bool) {
+        self.work.add_each(self.state.allocs_on(node).count(), cost::SCAN);
+        let active = self.state.path_writers(node, path).filter(|alloc| alloc.is_active());
+        for mut alloc in Vec::from_iter(active.cloned()) {
+            let id = alloc.id;
+            if must_stop && alloc.status == AllocStatus::Running {
+                let why = Reason::VolumeChanged { volume: path.into() };
+                self.request_stop_with_message(id, StopReason::Moved, &why);
+                continue;
+            }
+            let message = (*alloc.message).clone();
+            alloc.grant.generation = self.stamp.index;
+            self.state.put_alloc(alloc);
+            self.emit_alloc(id, AllocChange::Message, &message);
+        }
+    }
+
+    /// Follows what a listing has found.
+    pub(in crate::volumes) fn observe_host_paths(
+        &mut self,
+        node: &NodeName,
+        listed: &[(String, FoundStamp)],
+    ) {
+        self.prune_host_paths(node);
+        for (path, found) in listed {
+            let key = (node.clone(), path.clone());
+            let Some(known) = self.state.volumes.host_paths.get_mut(&key) else { continue };
+            if known.stamp.is_first() && !known.stamp.compare(found).is_whole() {
+                continue;
+            }
+            let before = known.clone();
+            known.stamp.observe(found);
+            let must_stop = known.is_outdated() && !before.is_outdated();
+            if !known.stamp.continues(&before.stamp) {
+                self.renew_path_writers(node, path, must_stop);
+            }
+        }
+    }
+
+    /// Accepts what a host path has in place of its data.
+    pub(in crate::volumes) fn reset_host_path(
+        &mut self,
+        node: &NodeName,
+        path: &str,
+    ) -> Result<(), Rejected> {
+        let branch = self.first_stamp().map(|first| first.stamp().branch);
+        let known = self.state.volumes.host_paths.get_mut(&(node.clone(), path.to_owned()));
+        let Some((known, branch)) = known.filter(|it| it.stamp.mismatch().is_some()).zip(branch)
+        else {
+            let message = format!("the host path {path} on {node} is not known to lack its data");
+            return Err(Rejected::new(RejectedCode::Conflict, message));
+        };
+        let found = known.stamp.mismatch().and_then(FoundStamp::stamp);
+        let parent = found.unwrap_or(known.stamp.stamp());
+        known.stamp = StampRecord::branched(Some(parent), found, branch, self.stamp.at);
+        let project = known.jobs.first().map(|job| job.project.clone());
+        self.renew_path_writers(node, path, false);
+        let name = path.to_owned();
+        self.emit(Event::VolumeChanged {
+            project,
+            name,
+            node: node.clone(),
+            change: VolumeEvent::Reset,
+        });
+        Ok(())
+    }
+
+    /// Lets a replica that waits for an anonymous volume start with a new one.
+    pub(in crate::volumes) fn reset_anonymous(
+        &mut self,
+        node: &NodeName,
+        own: &AnonymousMount,
+    ) -> Result<(), Rejected> {
+        let AnonymousMount { job, index, path } = own;
+        let mount = DataMount::Anonymous(path.clone());
+        let waiting = self.state.live_in(job, *index).find(|alloc| {
+            alloc.node == *node
+                && alloc.message.report_kind() == Some(ReportKind::VolumeMissing)
+                && self.state.expected_anonymous(alloc).any(|(_, it)| *it == mount)
+        });
+        let Some(alloc) = waiting.cloned() else {
+            let message = format!("{job}.{index} on {node} does not wait for {mount}");
+            return Err(Rejected::new(RejectedCode::Conflict, message));
+        };
+        self.forget_anonymous_data(own, node);
+        self.emit_alloc(alloc.id, AllocChange::Message, &alloc.message);
+        Ok(())
+    }
+}
