@@ -16,6 +16,7 @@ mod exceptions;
 mod expiry;
 mod lineage;
 mod losses;
+mod mounts;
 mod retries;
 mod snapshots;
 mod target;
@@ -32,6 +33,7 @@ pub use self::expiry::{
 };
 pub use self::lineage::SnapshotLineage;
 pub use self::losses::{BackupLosses, SavedSize, VolumeLoss};
+pub use self::mounts::{MountName, is_mount_name, name_in_command, saved_directory};
 pub use self::snapshots::{
     BackupItem, BackupItemKind, BackupRetention, BackupSnapshot, KeptPeriods, SnapshotPlace,
 };
@@ -92,7 +94,8 @@ pub enum BackupScope {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupSpec {
     pub scope: BackupScope,
-    /// The volumes to save, by their names in the engine; empty: all that are not disposable.
+    /// The volumes to save, by their names in the engine or as a [`MountName`]; empty: all
+    /// that are not disposable.
     pub volumes: BTreeSet<String>,
     pub target: BackupTarget,
     pub schedule: Schedule,
@@ -153,6 +156,9 @@ pub struct BackupPlan {
     /// What may not expire yet; empty below format 5.
     #[serde(default, skip_serializing_if = "ExpiryGuard::is_empty")]
     pub expiry: ExpiryGuard,
+    /// The last backup of each host path and anonymous volume, by series; empty below format 6.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub mounts: BTreeMap<String, CopyBackup>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,6 +3,7 @@
 //! May use `volumes`.
 
 mod expiry;
+mod mounts;
 mod plans;
 mod selection;
 

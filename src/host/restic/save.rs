@@ -11,7 +11,7 @@ use std::sync::{OnceLock, mpsc};
 use bytes::{Buf as _, Bytes};
 use jiff::Timestamp;
 use orch_copier::{TreeFile, read_tree};
-use orch_model::backups::{BackupItem, BackupSnapshot};
+use orch_model::backups::{BackupItem, BackupSnapshot, saved_directory};
 use orch_rpc::backup::{CLUSTER_FILES, WorkerReply};
 use rustic_core::repofile::{Metadata, Node, NodeType, SnapshotFile};
 use rustix::fs::FileType;
@@ -194,7 +194,7 @@ impl SnapshotSource {
     }
 }
 
-/// The items are in the order of their names.
+/// The items are in the order of their directories.
 pub(crate) fn run(
     backend: StoreBackend,
     repository: &OpenRepository,
@@ -219,7 +219,7 @@ pub(crate) fn run(
     if snapshot.is_guest {
         file.tags.add(GUEST_TAG.to_owned());
     }
-    let tops = snapshot.items.iter().map(|item| Path::new("/").join(&item.name));
+    let tops = snapshot.items.iter().map(|item| Path::new("/").join(saved_directory(&item.name)));
     let live = LiveVolumes::read(&snapshot, &source)?;
     let source = SnapshotSource(source, tops.collect(), at);
     source.1.iter().for_each(|top| file.paths.add(top.to_string_lossy().into_owned()));

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 
-use orch_model::backups::{BackupSnapshot, SavedSize};
+use orch_model::backups::{BackupSnapshot, SavedSize, saved_directory};
 use orch_model::time::Timestamp;
 use rustic_core::repofile::{Node, SnapshotFile};
 use rustic_core::{DataId, IndexedIdsStatus, LsOptions, Repository, TreeId};
@@ -48,7 +48,9 @@ impl SnapshotTrees {
 
     fn top(&self, snapshot: &BackupSnapshot, name: &str) -> io::Result<Node> {
         let tree = self.file(snapshot)?.tree;
-        self.repository.node_from_path(tree, Path::new(name)).map_err(library_error)
+        self.repository
+            .node_from_path(tree, Path::new(&saved_directory(name)))
+            .map_err(library_error)
     }
 
     /// The size of the volume `name`. A snapshot's summary has only the sum of its volumes.

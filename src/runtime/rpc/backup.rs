@@ -15,7 +15,7 @@ use orch_model::backups::{
     SnapshotLineage, VolumeLoss,
 };
 use orch_model::time::{Millis, Timestamp};
-use orch_model::volumes::stamp::DataStamp;
+use orch_model::volumes::stamp::StampRecord;
 use orch_model::volumes::volume::VolumeIdentity;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
@@ -233,9 +233,9 @@ pub enum VolumeStep {
     Save {
         identities: Vec<VolumeIdentity>,
         max_pause: Option<Millis>,
-        /// The stamps that the items may not be behind, by their names.
+        /// The records of the stamps that the items may not be behind, by their names.
         #[serde(default)]
-        stamps: BTreeMap<String, DataStamp>,
+        stamps: BTreeMap<String, StampRecord>,
     },
     Restore {
         name: String,

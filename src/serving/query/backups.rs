@@ -7,11 +7,13 @@ use crate::model::backups::{
     ChangedFiles, SnapshotPlace, VolumeException, VolumeLoss,
 };
 use crate::model::jobs::job::{JobKind, MountOptions, VolumeSource};
+use crate::model::name::JobId;
+use crate::model::nodes::node::NodeState;
 use crate::model::time::Timestamp;
 use crate::model::values::schedule::Recurrence;
 use crate::model::volumes::volume::VolumeId;
 use crate::query::access::standing_order::backup_warnings;
-use crate::query::volumes::records::copy_state;
+use crate::query::volumes::records::copy_status;
 use crate::state::authors::StandingOrder;
 use crate::state::backups::BackupSource;
 use crate::state::{Job, State};
@@ -20,10 +22,12 @@ use crate::view::backups::{
     BackupSettings, BackupSnapshotRow, BackupState, BackupVolumeRow, RestoreBackup,
 };
 use crate::view::encoding::time::Time;
-use crate::view::volumes::volume::matches_name;
+use crate::view::volumes::volume::{JobVolume, VolumeCopyState, matches_name};
 
 /// Warnings of a backup.
 const WARNINGS_SHOWN: usize = 10;
+/// Host paths and anonymous volumes of a job.
+const MOUNTS_SHOWN: usize = 20;
 
 pub fn settings(spec: &BackupSpec) -> BackupSettings {
     let (cron, every) = match &spec.schedule.times {
@@ -109,7 +113,11 @@ fn unsaved(state: &State, job: &Job, saved: &BTreeSet<&VolumeId>) -> Option<Stri
         let has_driver =
             task.options.mounts.get(&mount.target).is_some_and(MountOptions::has_driver);
         match &mount.source {
-            VolumeSource::Path(path) if !path.ends_with(".sock") => {
+            VolumeSource::Path(path)
+                if !path.ends_with(".sock")
+                    && task.host_data_paths().any(|own| own == path)
+                    && saved.iter().all(|id| id.name != path.trim_end_matches('/')) =>
+            {
                 Some(format!("host path {path}"))
             }
             VolumeSource::Named(name) if has_driver => {
@@ -126,10 +134,8 @@ fn unsaved(state: &State, job: &Job, saved: &BTreeSet<&VolumeId>) -> Option<Stri
             state.volumes().get(&one.id).is_some_and(|it| it.kept_copies().next().is_some());
         one.writes && has_data && !saved.contains(&one.id)
     });
-    found
-        .or(of_others
-            .map(|one| format!("volume {} (of another project, or of a preview)", one.id.name)))
-        .or_else(|| (!job.volume_nodes.is_empty()).then(|| "an anonymous volume".to_owned()))
+    found.or(of_others
+        .map(|one| format!("volume {} (of another project, or of a preview)", one.id.name)))
 }
 
 fn warnings(state: &State, plan: &BackupPlan, sources: &[BackupSource]) -> Vec<String> {
@@ -166,7 +172,7 @@ fn warnings(state: &State, plan: &BackupPlan, sources: &[BackupSource]) -> Vec<S
     );
     if spec.scope == BackupScope::AllProjects && sources.is_empty() {
         let why = if in_scope.is_empty() {
-            "there is no named volume to save yet"
+            "there is no volume to save yet"
         } else {
             "all volumes are excluded, so nothing is saved"
         };
@@ -186,6 +192,36 @@ fn warnings(state: &State, plan: &BackupPlan, sources: &[BackupSource]) -> Vec<S
     });
     all.extend(each.take(WARNINGS_SHOWN));
     all
+}
+
+fn mount_status(state: &State, source: &BackupSource) -> VolumeCopyState {
+    let BackupSource { volume, copy, .. } = source;
+    if state.node(&copy.node).is_none_or(|node| node.state == NodeState::Lost) {
+        VolumeCopyState::Unreachable
+    } else if state.lacks_host_data(&copy.node, &volume.name) {
+        VolumeCopyState::Replaced
+    } else {
+        VolumeCopyState::Present
+    }
+}
+
+/// The host paths and anonymous volumes in the status of a job, with their last backups.
+pub(crate) fn mounts_of(state: &State, id: &JobId) -> Vec<JobVolume> {
+    if state.job(id).is_none_or(|job| state.data_homes(job).next().is_none()) {
+        return Vec::new();
+    }
+    // Another job of its project may give a shared directory its series.
+    let all = state.mount_sources(state.jobs_of(&id.project).map(|(id, job)| (id, &**job)));
+    let own = all.iter().filter(|one| one.writers.iter().any(|(job, _)| job == id));
+    let rows = own.take(MOUNTS_SHOWN).map(|one| JobVolume {
+        name: one.name(),
+        node: one.copy.node.to_string(),
+        status: mount_status(state, one),
+        last_backup_at: one.record.backup.as_ref().map(|last| Time(last.at)),
+        moved_from: None,
+        recovery: None,
+    });
+    rows.collect()
 }
 
 pub fn row(state: &State, plan: &BackupPlan, now: Timestamp) -> BackupRow {
@@ -224,8 +260,8 @@ pub fn row(state: &State, plan: &BackupPlan, now: Timestamp) -> BackupRow {
             status: state
                 .volumes()
                 .get(&source.volume)
-                .map(|one| copy_state(state.copy_status(one, &source.copy)))
-                .unwrap_or_default(),
+                .map(|one| copy_status(state, one, &source.copy))
+                .unwrap_or_else(|| mount_status(state, source)),
             last_backup_at: source.record.backup.as_ref().map(|last| Time(last.at)),
         }
     }));

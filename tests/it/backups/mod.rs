@@ -25,10 +25,17 @@ use crate::support::{Cluster, Output};
 
 const SERVICE: &str = "shutdown_delay: 0s, update: { min_healthy: 0s }, stop_signal: SIGKILL";
 
+/// Nothing below `/tmp` is data.
+fn host_directory() -> tempfile::TempDir {
+    tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap()
+}
+
 /// Job `db` has its volume `data` on n1, and n2 has the repositories.
 struct BackupSite {
     cluster: Cluster,
     shell: Shell,
+    /// Jobs on n1 can mount what is in it.
+    host: tempfile::TempDir,
     /// Defines `$V` (n1's volumes), `$R` (the repository of backup `b`), `put` and `restic`.
     prelude: String,
 }
@@ -39,7 +46,9 @@ impl BackupSite {
         cluster.set_secure(true);
         cluster.add_server("s1", &["--node-timeout", "6s"]);
         cluster.start_member("s1");
-        cluster.agent("n1", &["--runtime", "process"]);
+        let host = host_directory();
+        let allowed = host.path().display().to_string();
+        cluster.agent("n1", &["--runtime", "process", "--volume-root", &allowed]);
         cluster.submit(&format!(
             "{{ job: db, replicas: 1, {SERVICE}, command: sleep 999, \
              volumes: [{{ source: data, target: d }}] }}"
@@ -56,7 +65,7 @@ impl BackupSite {
              restic() {{ command restic --no-cache -r $R -p pw \"$@\"; }}\n",
             cluster.member("n1").data_dir.display()
         );
-        Self { cluster, shell, prelude }
+        Self { cluster, shell, host, prelude }
     }
 
     fn run(&self, lines: &str) -> Output {

@@ -1,5 +1,6 @@
 //! One volume's setting and one job's failure leave the others alone.
 
+use super::lifecycle::FILES;
 use super::{BackupSite, SERVICE};
 use crate::support::SmallDisk;
 
@@ -45,4 +46,34 @@ fn a_volume_or_a_job_is_handled_without_the_others() {
     site.run("orch stop db --wait; orch backup put b --volume data")
         .code(1)
         .says(&["no longer saves photos, rows", "orch backup put b --before db="]);
+}
+
+#[test]
+fn a_host_directory_is_saved_and_restored_and_a_file_fails_alone() {
+    let site = BackupSite::start();
+    let [up, file] = ["up", "file"].map(|name| site.host.path().join(name).display().to_string());
+    site.run(&format!("touch {file}; mkdir {up}; cd {up}; {FILES}")).ok();
+    site.cluster.submit(&format!(
+        "{{ job: web, replicas: 2, {SERVICE}, command: sleep 999, \
+         volumes: [{{ source: '{up}', target: u }}, {{ source: '{file}', target: f }}] }}"
+    ));
+    site.wait(&format!("orch status web | grep 'volume: {up} on n1, present, no backup'"));
+    let exclude = format!("orch backup put b --exclude-volume {file}");
+    site.run("put").code(1).says(&["a single file", &exclude]);
+    site.run("orch backup ls b").ok().says(&["data", &up]);
+    site.run(&format!("{exclude}; orch backup run b")).ok().says(&["saved 2 volumes"]);
+    site.run("orch status web").says(&[&format!("{up} on n1, present, last backup")]);
+
+    let restore = format!("orch backup restore b {up}");
+    site.run(&restore).code(4).says(&["--replace"]);
+    site.run(&format!("{restore} --replace")).code(4).says(&["in use by web"]);
+    site.run(&format!("orch stop web --wait; cp -a {up} old; rm -r {up}/a; touch {up}/new")).ok();
+    site.run(&format!("{restore} --replace")).ok();
+    let id = site.run(&format!("orch backup ls b | grep {up}")).ok().stdout[..8].to_owned();
+    site.run(&format!("restic restore {id} --target out")).ok();
+    for copy in [&up, "out/*"] {
+        let compare = format!("rsync -aHAXniO -f '-x user.orch.*' --checksum --delete old/ {copy}");
+        assert_eq!(site.run(&compare).ok().stdout, "");
+    }
+    site.run("orch restart web").ok();
 }

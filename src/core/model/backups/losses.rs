@@ -8,7 +8,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{BackupId, SnapshotCensus};
+use super::{BackupId, SnapshotCensus, name_in_command};
 use crate::model::time::Timestamp;
 use crate::model::values::resources::ByteSize;
 
@@ -66,6 +66,7 @@ impl VolumeLoss {
     /// The commands that restore the data, or accept its loss.
     pub fn remedy(&self, backup: &BackupId) -> String {
         let Self { volume, snapshot, .. } = self;
+        let volume = name_in_command(volume);
         format!(
             "restore it: {} {volume} --snapshot {snapshot} --replace; or, if that is intended: {} \
              --accept-loss {volume}",

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::is_mount_name;
 use crate::model::name::ProjectName;
 use crate::model::time::{Millis, Timestamp};
 use crate::model::values::validate::is_volume_name;
@@ -18,6 +19,8 @@ const CLOCK_SKEW: Millis = Millis::from_secs(600);
 const CHOICES_SHOWN: usize = 5;
 /// Precedes the name of an item, and its stamp.
 const STAMP_TAG: &str = "orch-stamp=";
+/// What the name of a mount can't have in a tag, and what stands for that.
+const TAG_ESCAPES: [(&str, &str); 3] = [("%", "%25"), ("/", "%2F"), (",", "%2C")];
 
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, strum::Display, strum::EnumString,
@@ -34,6 +37,7 @@ pub enum BackupItemKind {
 pub struct BackupItem {
     pub kind: BackupItemKind,
     pub project: ProjectName,
+    /// That of a volume's copy, or a `MountName`.
     pub name: String,
     /// The ID that all snapshots of one cluster, or of one copy of a volume, have in common, also
     /// after a move.
@@ -56,6 +60,7 @@ pub enum SnapshotPlace {
 impl BackupItem {
     pub fn to_tags(&self) -> Vec<String> {
         let Self { kind, project, name, series, stamp } = self;
+        let name = TAG_ESCAPES.iter().fold(name.clone(), |it, (from, to)| it.replace(from, to));
         let mut tags = vec![format!("orch-{kind}={project}/{name}/{series}")];
         tags.extend(stamp.as_ref().map(|stamp| format!("{STAMP_TAG}{name}/{}", stamp.to_tag())));
         tags
@@ -75,10 +80,12 @@ impl BackupItem {
     pub fn from_tag(tag: &str) -> Option<Self> {
         let (kind, rest) = tag.strip_prefix("orch-")?.split_once('=')?;
         let (project, rest) = rest.split_once('/')?;
-        let (name, series) = rest.split_once('/').filter(|(name, _)| is_volume_name(name))?;
+        let (name, series) = rest.split_once('/')?;
+        let name = TAG_ESCAPES.iter().rfold(name.to_owned(), |it, (to, from)| it.replace(from, to));
+        let name = Some(name).filter(|it| is_volume_name(it) || is_mount_name(it))?;
         let kind = kind.parse().ok()?;
         let project = project.parse().ok()?;
-        Some(Self { kind, project, name: name.to_owned(), series: series.to_owned(), stamp: None })
+        Some(Self { kind, project, name, series: series.to_owned(), stamp: None })
     }
 }
 
@@ -300,6 +307,7 @@ mod tests {
         let mut items = BackupItem::from_tags(&["orch-volume=p/a/1", "orch-volume=p/a.b/2"]);
         let first = DataStamp::begin(None, u64::MAX, Timestamp(1));
         items[1].stamp = Some(DataStamp::begin(Some(&first), 7, Timestamp(2)).into());
+        items.push(BackupItem { name: "/srv/a,%2F".into(), ..items[0].clone() });
         let tags = Vec::from_iter(items.iter().flat_map(BackupItem::to_tags));
         let mut tags = Vec::from_iter(tags.iter().map(String::as_str));
         tags.push("orch-stamp=a/3/damaged");

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{RecoveryObstacle, RepositoryContents, VolumeRecoveryInputs, VolumeRecoveryScope};
-use crate::model::backups::{BackupItem, BackupItemKind};
+use crate::model::backups::{BackupItem, BackupItemKind, is_mount_name};
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::time::Timestamp;
 use crate::model::volumes::volume::VolumeId;
 use crate::state::State;
-use crate::state::volumes::{CopyCondition, CopyId, Volume};
+use crate::state::volumes::{CopyId, Volume};
 
 pub(super) type Replicas = BTreeSet<(JobId, u32)>;
 
@@ -160,17 +160,15 @@ fn recorded(
     let volume = state.volumes().get(id)?;
     let mut others = volume.kept_copies().filter(|(other, _)| *other != copy);
     let is_spare = !volume.is_assigned(copy)
-        && others.any(|(other, _)| {
-            volume.is_assigned(other) || !state.copy_status(volume, other).is_gone()
-        });
+        && others.any(|(other, _)| volume.is_assigned(other) || !state.is_gone(volume, other));
     if is_spare {
         return None;
     }
-    let status = state.copy_status(volume, copy);
+    let is_unreachable = state.is_unreachable(volume, copy);
     let mut obstacle = None;
-    if matches!(status, CopyCondition::New | CopyCondition::Present) {
+    if !is_unreachable && !state.is_gone(volume, copy) {
         state.node(&copy.node).filter(|node| node.lists_volumes())?;
-        let is_unlisted = status == CopyCondition::Present
+        let is_unlisted = state.is_at_hand(volume, copy)
             && inputs.listed(&copy.node, &id.copy(copy.number)).is_none();
         obstacle = Some(match inputs.nodes.get(&copy.node) {
             None => RecoveryObstacle::SilentNode(copy.node.clone()),
@@ -192,7 +190,7 @@ fn recorded(
         saved_at,
         writers: replicas_of(volume, copy, true),
         members: with_companions(state, users),
-        is_unreachable: status == CopyCondition::Unreachable,
+        is_unreachable,
         obstacle,
     })
 }
@@ -211,7 +209,7 @@ fn unrecorded(state: &State, inputs: &VolumeRecoveryInputs) -> Vec<MissingVolume
         newer.sort_by_key(|one| one.is_unused);
         for snapshot in newer {
             let Ok(node) = snapshot.host.parse::<NodeName>() else { continue };
-            for item in &snapshot.items {
+            for item in snapshot.items.iter().filter(|item| !is_mount_name(&item.name)) {
                 let id = volume_of(item);
                 let has_data =
                     state.volumes().get(&id).is_some_and(|it| it.kept_copies().next().is_some());

@@ -9,7 +9,8 @@ use super::{
     RecoveryObstacle, RepositoryContents, UnremovedNodes, VolumeRecoveryInputs, VolumeRecoveryScope,
 };
 use crate::limits::PROJECT_OPERATION_VOLUMES_MAX;
-use crate::model::name::{NodeName, ProjectName};
+use crate::model::backups::{MountName, name_in_command};
+use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::time::Timestamp;
 use crate::state::State;
 use crate::state::volumes::{
@@ -120,6 +121,7 @@ pub fn plan_recovery(
     }
     let members = Replicas::from_iter(sets.iter().flatten().flat_map(|one| one.members.clone()));
     plan.warn_of_unknown_data(state, scope, inputs, &nodes, &members);
+    plan.warn_of_mounts(state, scope, inputs, &members);
     Ok(plan)
 }
 
@@ -217,9 +219,52 @@ impl VolumeRecoveryPlan {
             let removed = nodes.find(|node| state.node(node).is_none());
             if is_in_scope && let Some(node) = lost.or(removed) {
                 self.warnings.push(format!(
-                    "{id} had anonymous volumes on {node}, which no backup saves; it runs without \
-                     those that this plan does not list"
+                    "{id} had anonymous volumes on {node}; it runs without those that this plan \
+                     does not list"
                 ));
+            }
+        }
+    }
+
+    /// Names the saved host paths and anonymous volumes that may be gone, which no recovery restores.
+    fn warn_of_mounts(
+        &mut self,
+        state: &State,
+        scope: &VolumeRecoveryScope,
+        inputs: &VolumeRecoveryInputs,
+        members: &Replicas,
+    ) {
+        for plan in state.backup_plans().all() {
+            let Some(RepositoryContents::Listed { snapshots, .. }) =
+                inputs.repositories.get(&plan.id)
+            else {
+                continue;
+            };
+            let mut seen = BTreeSet::new();
+            let items = snapshots.iter().flat_map(|one| one.items.iter().map(move |it| (one, it)));
+            for (snapshot, item) in items.filter(|(_, item)| seen.insert(&item.series)) {
+                let Some(name) = MountName::parse(&item.name) else { continue };
+                let is_member = |id: &JobId| members.iter().any(|(member, _)| member == id);
+                let mut users = state.jobs_of(&item.project).filter(|(id, job)| {
+                    !job.purged
+                        && name.is_of(id, job.spec())
+                        && (is_member(id) || scope.job.as_ref().is_none_or(|own| own == *id))
+                        && scope.project.as_ref().is_none_or(|own| *own == id.project)
+                });
+                let Some((id, job)) = users.next() else { continue };
+                let host = &snapshot.host;
+                let is_removed = state.nodes().all(|node| node.name.as_str() != host);
+                if is_removed || plan.is_paused || is_member(id) {
+                    let has_node = !is_removed || state.data_homes(job).next().is_some();
+                    let node = if has_node { "" } else { " --node NODE" };
+                    self.warnings.push(format!(
+                        "{name} of {host} is not recovered; if it is gone, restore it: orch stop {id} \
+                         --wait; {} {} --snapshot {} --replace{node}",
+                        plan.id.command("restore"),
+                        name_in_command(&item.name),
+                        snapshot.short_id()
+                    ));
+                }
             }
         }
     }

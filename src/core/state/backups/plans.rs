@@ -9,7 +9,7 @@ use crate::limits::{BACKUP_RETRIES_MAX, BACKUP_RUNS_KEPT, PROJECT_BACKUPS_MAX};
 use crate::model::access::KeyId;
 use crate::model::backups::{
     BackupEvent, BackupId, BackupPlan, BackupReport, BackupRun, BackupScope, BackupSpec,
-    ExpiryGuard, SnapshotCensus, VolumeLoss,
+    ExpiryGuard, SnapshotCensus, VolumeLoss, is_mount_name,
 };
 use crate::model::name::{BackupName, ProjectName};
 use crate::model::time::{TimeShift, Timestamp};
@@ -181,7 +181,13 @@ impl Change for BackupChange {
                 context.end_backup(&mut plan);
             }
             BackupAction::Report { run, report, saved, has_ended } if running == Some(*run) => {
-                saved.iter().for_each(|one| context.state.volumes.record_backup(one));
+                for one in saved {
+                    if is_mount_name(&one.volume.name) {
+                        plan.mounts.insert(one.backup.series.clone(), one.backup.clone());
+                    } else {
+                        context.state.volumes.record_backup(one);
+                    }
+                }
                 plan.runs[0].report = report.clone();
                 if *has_ended {
                     context.end_backup(&mut plan);
@@ -259,6 +265,7 @@ impl ApplyContext<'_> {
             last_success: None,
             losses,
             expiry,
+            mounts: Default::default(),
         };
         if start {
             self.start_backup(&mut plan, 0);
@@ -300,6 +307,8 @@ impl ApplyContext<'_> {
         if self.state.has(Rule::BackupParts) && plan.spec.scope != BackupScope::Cluster {
             started_at = plan.first_attempt().map_or(started_at, |first| first.started_at);
         }
+        // No job has the others any more, or they are excluded.
+        plan.mounts.retain(|_, last| last.at >= started_at);
         plan.last_success = Some((started_at, self.stamp.at.since(started_at)));
         if plan.spec.scope == BackupScope::Cluster {
             self.record_backup();

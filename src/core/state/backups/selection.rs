@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::model::backups::{BackupPlan, BackupScope, VolumeException};
+use crate::model::backups::{
+    BackupPlan, BackupScope, VolumeException, is_mount_name, saved_directory,
+};
 use crate::model::name::{JobId, ProjectName};
 use crate::model::projects::ownership::{ClusterName, NameKind};
 use crate::model::projects::project::ISOLATED_VOLUME;
@@ -24,6 +26,12 @@ impl BackupSource {
     /// Its name on its node.
     pub fn name(&self) -> String {
         self.volume.copy_name(self.copy.number)
+    }
+
+    /// Whether it is a host path or an anonymous volume, of whose `record` only the series and the
+    /// last backup are set.
+    pub fn is_mount(&self) -> bool {
+        is_mount_name(&self.volume.name)
     }
 }
 
@@ -64,7 +72,8 @@ impl State {
     pub fn current_series(&self) -> BTreeSet<String> {
         let copies = self.volumes.all().flat_map(|(_, volume)| volume.copies.values());
         let series = copies.filter_map(VolumeCopy::series).map(str::to_owned);
-        series.chain([self.cluster_series()]).collect()
+        let mounts = self.backup_plans.all().flat_map(|plan| plan.mounts.keys().cloned());
+        series.chain(mounts).chain([self.cluster_series()]).collect()
     }
 
     pub fn cluster_series(&self) -> String {
@@ -106,6 +115,7 @@ impl State {
                 writers: writers.remove(copy).unwrap_or_default(),
             }));
         }
+        all.extend(self.mounts_in_scope(plan));
         all
     }
 
@@ -147,7 +157,7 @@ pub fn consistency_groups(sources: Vec<BackupSource>) -> Vec<Vec<BackupSource>> 
         });
         let mut group = Vec::from_iter(joined.flatten());
         group.push(source);
-        group.sort_by_cached_key(BackupSource::name);
+        group.sort_by_cached_key(|one| saved_directory(&one.name()));
         groups.push(group);
     }
     by_node.into_values().flatten().collect()

@@ -4,6 +4,7 @@
 //! May use `host`, `tasks`, `volumes`, `probe`, `docker` and `sessions`.
 
 mod local_copy;
+mod mounts;
 mod restore;
 mod save;
 

@@ -8,7 +8,7 @@ use crate::agent::sessions::permit::ContainerPermit;
 use crate::agent::sessions::session::{AgentSession, SessionFailure};
 use crate::agent::volumes::locks::{self, LockKey};
 use crate::agent::volumes::store::blocking;
-use crate::model::backups::BackupItemKind;
+use crate::model::backups::{BackupItemKind, MountName, is_mount_name, saved_directory};
 use crate::model::values::validate::is_volume_name;
 use crate::model::volumes::volume::VolumeId;
 use crate::rpc::backup::{WorkerReply, WorkerTask};
@@ -17,18 +17,24 @@ use crate::rpc::backup::{WorkerReply, WorkerTask};
 pub(super) async fn run(
     session: &AgentSession,
     mut worker: PendingWorker,
-    (name, project): (String, String),
+    (mut name, project): (String, String),
     may_replace: bool,
 ) -> Result<WorkerReply, SessionFailure> {
     let item = match &worker.job.task {
-        WorkerTask::Restore { item, .. } if is_volume_name(&name) => item.clone(),
+        WorkerTask::Restore { item, .. } if is_volume_name(&name) || is_mount_name(&name) => {
+            item.clone()
+        }
         _ => return Err(failed("invalid request for a restore")),
     };
+    if let Some(mount @ MountName::Anonymous { .. }) = MountName::parse(&name) {
+        let found = session.anonymous_volume(&mount).await?;
+        name = found.ok_or_else(|| failed("it was removed meanwhile"))?.name;
+    }
     let _permit = ContainerPermit::acquire(&project).map_err(|it| session.fence.retried(it))?;
     let _lock = locks::exclusive(LockKey::Volume(name.clone())).await;
     let mut reply = WorkerReply::default();
     let download = |directory: PathBuf| async {
-        let restored = directory.join(&item.name);
+        let restored = directory.join(saved_directory(&item.name));
         if let WorkerTask::Restore { into, .. } = &mut worker.job.task {
             *into = directory;
         }
@@ -38,6 +44,11 @@ pub(super) async fn run(
         session.fence.begin_change().await?;
         Ok::<_, SessionFailure>(restored)
     };
+    if is_mount_name(&name) {
+        session.replace_host_path(&name, may_replace, download).await?;
+        session.fence.end_change();
+        return Ok(reply);
+    }
     let created = failed(format!("volume {name} was created meanwhile; nothing was changed"));
     let handovers = session.handovers().await?;
     let records = session.directory_records().await?;

@@ -1,7 +1,7 @@
 //! Saves volumes as they are at one moment. Their tasks are paused only for the last pass of a local
 //! copy, and for a backup never for longer than the leader says.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::sync::Arc;
@@ -13,6 +13,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
+use super::mounts::host_directory;
 use super::{PendingWorker, failed, local_copy};
 use crate::agent::docker::ContainerPause;
 use crate::agent::probe::Suspension;
@@ -27,10 +28,10 @@ use crate::agent::volumes::store::{VolumeStore, blocking};
 use crate::agent::volumes::writer_probe::CopyContents;
 use crate::agent::volumes::{database_files, stamps};
 use crate::env::fault;
-use crate::model::backups::{BackupItemKind, unsaved_text};
+use crate::model::backups::{BackupItemKind, MountName, is_mount_name, unsaved_text};
 use crate::model::reason::search;
 use crate::model::time::Millis;
-use crate::model::volumes::stamp::{DataStamp, StampRecord};
+use crate::model::volumes::stamp::StampRecord;
 use crate::model::volumes::volume::VolumeIdentity;
 use crate::rpc::AgentErrorCode;
 use crate::rpc::backup::{WorkerReply, WorkerTask};
@@ -43,11 +44,13 @@ const STALL_MIN: Duration = Duration::from_millis(250);
 
 struct VolumeGroup<'g> {
     session: &'g AgentSession,
-    /// In order.
+    /// Those of volumes on this node, and host paths, in the order of the items.
     names: Vec<String>,
+    /// The jobs whose anonymous volumes are among them.
+    jobs: Vec<String>,
     identities: Vec<VolumeIdentity>,
     /// The records of their stamps, by name.
-    stamps: BTreeMap<String, DataStamp>,
+    stamps: BTreeMap<String, StampRecord>,
     is_process: bool,
     cancel: CancellationToken,
     simulated: Option<Arc<dyn SimulatedVolumes>>,
@@ -57,7 +60,7 @@ pub(super) async fn run(
     session: &AgentSession,
     mut worker: PendingWorker,
     identities: Vec<VolumeIdentity>,
-    stamps: BTreeMap<String, DataStamp>,
+    stamps: BTreeMap<String, StampRecord>,
     max_pause: Option<Millis>,
 ) -> Result<WorkerReply, SessionFailure> {
     let top = local_copy::new_path(&session.volume_access().await?.data_dir);
@@ -66,11 +69,22 @@ pub(super) async fn run(
         let WorkerTask::SaveVolumes(snapshot, directories) = &mut worker.job.task else {
             return Err(failed("invalid request for a backup"));
         };
-        let names = snapshot.items.iter().map(|item| item.name.clone()).collect();
+        let mut names = Vec::from_iter(snapshot.items.iter().map(|item| item.name.clone()));
+        let mut jobs = Vec::new();
+        for (name, item) in names.iter_mut().zip(&snapshot.items) {
+            if let Some(mount) = &MountName::parse(&item.name)
+                && let MountName::Anonymous { job, .. } = mount
+            {
+                jobs.push(job.to_string());
+                let found = session.anonymous_volume(mount).await?;
+                *name = found.ok_or_else(|| failed("it is missing"))?.name;
+            }
+        }
         let is_process = snapshot.items.iter().any(|it| it.kind == BackupItemKind::ProcessVolume);
         let group = VolumeGroup {
             session,
             names,
+            jobs,
             identities,
             stamps,
             is_process,
@@ -135,6 +149,7 @@ impl VolumeCopy {
         let group = VolumeGroup {
             session,
             names: vec![name.to_owned()],
+            jobs: Vec::new(),
             identities: vec![VolumeIdentity(found.identity)],
             stamps: BTreeMap::new(),
             is_process,
@@ -209,9 +224,15 @@ impl VolumeGroup<'_> {
     /// Fails unless each volume is the one that the cluster knows.
     async fn directories(&self) -> Result<Vec<PathBuf>, SessionFailure> {
         let access = self.session.volume_access().await?;
-        let (runtime, store) = runtime_of(&access, self.is_process)?;
         let mut directories = Vec::new();
         for (name, expected) in self.names.iter().zip(&self.identities) {
+            if is_mount_name(name) {
+                let found = host_directory(&access, name).await?;
+                let found = found.filter(|(_, it)| it.identity == expected.0);
+                directories.push(found.ok_or_else(|| failed("replaced or unmounted meanwhile"))?.0);
+                continue;
+            }
+            let (runtime, store) = runtime_of(&access, self.is_process)?;
             let found = exchanged_volume(runtime, &access.owner, name).await?;
             let replaced = || {
                 failed(format!(
@@ -223,12 +244,11 @@ impl VolumeGroup<'_> {
                 !it.has_driver && !expected.differs_from(&VolumeIdentity(it.identity.clone()))
             });
             let found = found.ok_or_else(replaced)?;
-            if let Some(stamp) = self.stamps.get(name)
-                && let record = StampRecord::written(stamp.clone())
-                && let Some(other) = stamps::mismatch(runtime, &found, Some(&record)).await?
+            if let Some(record) = self.stamps.get(name)
+                && let Some(other) = stamps::mismatch(runtime, &found, Some(record)).await?
             {
                 let found = other.stamp().ok_or_else(replaced)?;
-                return Err(failed(unsaved_text(name, found, stamp)));
+                return Err(failed(unsaved_text(name, found, record.stamp())));
             }
             if self.simulated.is_none() {
                 directories.push(store.directory(Some(name)).await?.path);
@@ -317,8 +337,9 @@ impl VolumeGroup<'_> {
         work: impl AsyncFnOnce(Instant) -> Result<(), SessionFailure>,
     ) -> Result<Millis, SessionFailure> {
         let mut guards = Vec::new();
-        for name in &self.names {
-            guards.push(locks::exclusive(LockKey::Volume(name.clone())).await);
+        let volumes = self.names.iter().cloned().map(LockKey::Volume);
+        for key in BTreeSet::from_iter(volumes.chain(self.jobs.iter().cloned().map(LockKey::Job))) {
+            guards.push(locks::exclusive(key).await);
         }
         self.directories().await?;
         let elapsed = |since: Instant| Millis(since.elapsed().as_millis() as u64);
@@ -329,33 +350,51 @@ impl VolumeGroup<'_> {
             self.names.iter().for_each(|name| simulated.resume(name));
             return done.map(|()| elapsed(since));
         }
-        if !self.is_process {
-            let mut operations = Vec::new();
-            for name in &self.names {
-                operations.push(self.session.volume_operation(name.clone(), String::new()).await?);
-            }
-            let mut pause = ContainerPause::prepare(&operations, true, max).await?;
-            let since = Instant::now();
-            let done = async {
-                pause.begin().await?;
-                work(since).await.map(|()| elapsed(since))
-            };
-            let done = done.await;
-            let ended = pause.end().await;
-            return done.and_then(|time| Ok(ended.map(|()| time)?));
-        }
+        // Containers and processes may share a host path.
         let access = self.session.volume_access().await?;
-        let runtime = access.process_runtime()?;
-        let tasks = access.lock_tasks(&self.names, &mut guards).await;
+        let mut operations = Vec::new();
+        for name in &self.names {
+            let writers = access.host_writers(name).filter(|(_, spec)| spec.image().is_some());
+            let writers = Vec::from_iter(writers.map(|(key, _)| key));
+            let is_path = is_mount_name(name);
+            if !writers.is_empty() || (!is_path && !self.is_process) {
+                let mut one = self.session.volume_operation(name.clone(), String::new()).await?;
+                one.tasks.retain(|task| !is_path || writers.contains(&&task.key));
+                operations.push(one);
+            }
+        }
+        let names = self.names.iter().filter(|name| self.is_process || is_mount_name(name));
+        let names = Vec::from_iter(names.cloned());
+        let tasks = access.lock_tasks(&names, &mut guards).await;
         let _suspensions = Vec::from_iter(tasks.iter().map(|key| Suspension::begin(key.alloc)));
-        let mut pause = runtime.prepare_pause(&tasks, max).await?;
-        let since = Instant::now();
+        let runtime = (!tasks.is_empty()).then(|| access.process_runtime()).transpose()?;
+        let mut processes = None;
+        if let Some(runtime) = &runtime {
+            processes = Some(runtime.prepare_pause(&tasks, max).await?);
+        }
+        let mut containers = None;
         let done = async {
-            pause.begin().await?;
+            if !operations.is_empty() {
+                containers = Some(ContainerPause::prepare(&operations, true, max).await?);
+            }
+            let since = Instant::now();
+            if let Some(pause) = &mut processes {
+                pause.begin().await?;
+            }
+            if let Some(pause) = &mut containers {
+                pause.begin().await?;
+            }
             work(since).await.map(|()| elapsed(since))
         };
-        let done = done.await;
-        let ended = pause.end().await;
-        done.and_then(|time| Ok(ended.map(|()| time)?))
+        let mut done = done.await;
+        if let Some(pause) = processes {
+            let ended = pause.end().await;
+            done = done.and_then(|time| Ok(ended.map(|()| time)?));
+        }
+        if let Some(pause) = containers {
+            let ended = pause.end().await;
+            done = done.and_then(|time| Ok(ended.map(|()| time)?));
+        }
+        done
     }
 }

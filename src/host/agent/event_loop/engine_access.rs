@@ -28,11 +28,15 @@ impl EventLoop {
 
     pub(super) fn volume_access(&self) -> Option<VolumeAccess> {
         let mut processes = Vec::new();
+        let mut with_host_data = Vec::new();
         for (id, alloc) in self.converge.allocs() {
             for spec in &alloc.assignment.spec.tasks {
                 let runs = alloc.tasks.get(&spec.name).is_some_and(|task| task.running());
                 let volumes = spec.volumes.iter().filter_map(|mount| spec.volume_of(mount, None));
                 let key = TaskKey { alloc: *id, task: spec.name.clone() };
+                if runs && spec.has_host_data() {
+                    with_host_data.push((key.clone(), spec.clone()));
+                }
                 processes.extend(
                     volumes.filter(|one| runs && one.is_process).map(|one| (key.clone(), one.name)),
                 );
@@ -44,6 +48,7 @@ impl EventLoop {
             volume_roots: self.config.volume_roots.clone(),
             runtimes: self.runtimes.clone(),
             processes,
+            with_host_data,
         })
     }
 

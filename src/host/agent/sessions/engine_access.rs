@@ -10,6 +10,8 @@ use crate::agent::secrets::SecretManager;
 use crate::agent::tasks::launch_spec::{TaskKey, TaskOwner};
 use crate::agent::tasks::runtime::Runtime;
 use crate::agent::tasks::view::TaskView;
+use crate::model::backups::MountName;
+use crate::model::jobs::job::TaskSpec;
 use crate::model::nodes::agent::Config;
 use crate::network::dns::Dns;
 
@@ -35,4 +37,18 @@ pub(crate) struct VolumeAccess {
     pub(crate) runtimes: BTreeMap<&'static str, Arc<dyn Runtime>>,
     /// The processes that run, each with one of its volumes.
     pub(crate) processes: Vec<(TaskKey, String)>,
+    /// The tasks that run, and can write to host paths.
+    pub(crate) with_host_data: Vec<(TaskKey, TaskSpec)>,
+}
+
+impl VolumeAccess {
+    /// The running tasks that can change files in the host path with this name, if it is one.
+    pub(crate) fn host_writers<'a>(
+        &'a self,
+        name: &'a str,
+    ) -> impl Iterator<Item = &'a (TaskKey, TaskSpec)> {
+        let path = MountName::parse(name);
+        let all = self.with_host_data.iter();
+        all.filter(move |(_, spec)| path.as_ref().is_some_and(|path| path.is_written_by(spec)))
+    }
 }

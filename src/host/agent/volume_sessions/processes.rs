@@ -43,7 +43,9 @@ impl VolumeAccess {
     }
 
     fn tasks_with<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a TaskKey> {
-        self.processes.iter().filter(move |(_, volume)| volume == name).map(|(key, _)| key)
+        let of_path = self.host_writers(name).filter(|(_, spec)| spec.image().is_none());
+        let of_volume = self.processes.iter().filter(move |(_, volume)| volume == name);
+        of_volume.map(|(key, _)| key).chain(of_path.map(|(key, _)| key))
     }
 
     /// The tasks with these volumes, once no save of another of their volumes has them paused.

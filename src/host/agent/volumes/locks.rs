@@ -7,6 +7,7 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock};
 
+use crate::model::backups::MountName;
 use crate::model::jobs::job::VolumeSource;
 use crate::model::volumes::volume::VolumeId;
 use crate::tasks::launch_spec::LaunchSpec;
@@ -49,6 +50,8 @@ pub(crate) async fn for_start(order: &LaunchSpec) -> Vec<OwnedRwLockReadGuard<()
             keys.insert(LockKey::Volume(name.clone()));
         }
     }
+    let paths = order.spec.host_data_paths().map(|path| MountName::HostPath(path).to_string());
+    keys.extend(paths.map(LockKey::Volume));
     let mut guards = Vec::new();
     for key in keys {
         guards.push(lock_of(key).read_owned().await);

@@ -13,7 +13,7 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use orch_model::backups::{BackupItem, BackupItemKind};
+use orch_model::backups::{BackupItem, BackupItemKind, saved_directory};
 use orch_rpc::backup::UnreadPaths;
 use rustic_core::repofile::{Node, NodeType, SnapshotFile};
 use rustic_core::{LocalDestination, RestoreOptions, RestorePlan};
@@ -61,7 +61,7 @@ pub(crate) fn run(
         }
         return Err(restore.damaged("the snapshot", "use another --snapshot"));
     };
-    let mut walk = restore.walk(file.tree, &item.name)?;
+    let mut walk = restore.walk(file.tree, &saved_directory(&item.name))?;
     // The size of a snapshot includes holes, so it does not tell whether it fits.
     let directory = File::open(into)?;
     let disk = File::open(into)?;

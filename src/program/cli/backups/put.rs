@@ -44,7 +44,7 @@ pub(super) struct PutBackupArgs {
     /// Save the volumes of all projects
     #[arg(long)]
     all_projects: bool,
-    /// Save only this volume; repeatable, replaces the earlier list, and '' is for all
+    /// Save only this volume or host path; repeatable, replaces the earlier list, and '' is for all
     #[arg(long, value_name = "NAME")]
     volume: Vec<String>,
     #[command(flatten)]

@@ -54,7 +54,7 @@ pub(super) struct RestoreBackupArgs {
     /// The backup
     #[arg(value_name = "NAME", required_unless_present = "from", conflicts_with = "from")]
     name: Option<BackupName>,
-    /// The volume
+    /// The volume, host path, or anonymous volume (JOB.REPLICA:/PATH)
     #[arg(value_name = "VOLUME", required_unless_present = "from")]
     volume: Option<String>,
     /// The snapshot [default: the last one]

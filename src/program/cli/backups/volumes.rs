@@ -7,6 +7,7 @@ use clap::Args;
 
 use crate::common::failure::Failure;
 use crate::common::output::warn;
+use crate::model::backups::MountName;
 use crate::view::backups::{BackupRow, BackupSettings};
 use crate::view::volumes::volume::{isolated_parts, matches_name};
 
@@ -15,7 +16,7 @@ pub(super) struct VolumeExceptionFlags {
     /// Read this volume without a local copy or a pause, apart from the others; repeatable
     #[arg(long, value_name = "NAME")]
     live_volume: Vec<String>,
-    /// Leave this volume out; repeatable
+    /// Leave out this volume, host path, or anonymous volume (JOB.REPLICA:/PATH); repeatable
     #[arg(long, value_name = "NAME")]
     exclude_volume: Vec<String>,
     /// End --live-volume or --exclude-volume for this volume; repeatable
@@ -25,7 +26,11 @@ pub(super) struct VolumeExceptionFlags {
 
 /// Removes the setting of a volume, and returns whether it had one.
 fn remove(settings: &mut BackupSettings, project: &str, typed: &str) -> bool {
-    let (project, typed) = typed.split_once('/').unwrap_or((project, typed));
+    let mount = project.parse().ok().and_then(|project| MountName::resolve(typed, &project));
+    let (project, typed) = match &mount {
+        Some(name) => (project, name.as_str()),
+        None => typed.split_once('/').unwrap_or((project, typed)),
+    };
     let lists = [&mut settings.live_volumes, &mut settings.exclude_volumes];
     let is_exact = lists.iter().any(|list| list.iter().any(|name| name == typed));
     let mut removed = 0;

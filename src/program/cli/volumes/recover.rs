@@ -34,7 +34,7 @@ pub(super) struct RecoverVolumesArgs {
     /// The node for all volumes [default: for each, one that fits its jobs]
     #[arg(long, value_name = "NODE")]
     node: Option<NodeName>,
-    /// Start jobs even without their anonymous volumes, which no backup saves
+    /// Start jobs even without their anonymous volumes, which orch backup restore brings back
     #[arg(long)]
     allow_empty: bool,
     /// Restore what can be read of damaged snapshots, and list the rest

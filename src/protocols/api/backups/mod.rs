@@ -4,6 +4,7 @@
 //!
 //! May use `volumes`.
 
+mod mounts;
 mod retention;
 mod runs;
 mod settings;

@@ -19,7 +19,9 @@ use crate::limits::{
     BACKUP_LIST_MAX, BACKUP_TEXT_BYTES_MAX, BACKUP_TOKEN_BYTES_MAX, PERIOD_MS_MIN,
 };
 use crate::model::access::{Kind, Permission, Verb};
-use crate::model::backups::{BackupId, BackupScope, BackupSpec, BackupTarget, VolumeException};
+use crate::model::backups::{
+    BackupId, BackupScope, BackupSpec, BackupTarget, MountName, VolumeException,
+};
 use crate::model::name::{BackupName, JobId, ProjectName};
 use crate::model::time::{Millis, Timestamp};
 use crate::model::values::raw_bytes::RawBytes;
@@ -121,13 +123,17 @@ fn exceptions_of(
         require(names.len() <= BACKUP_LIST_MAX, format!("{field}: at most {BACKUP_LIST_MAX}"))?;
         for text in names {
             check_text(field, text)?;
-            let (project, name) =
-                text.split_once('/').unwrap_or((id.project.as_str(), text.as_str()));
-            let project: ProjectName = parse(field, project)?;
-            let is_allowed = settings.all_projects || project == id.project;
-            require(is_allowed, format!("{field}: {text} is not in project {}", id.project))?;
-            require(is_volume_name(name), format!("{field}: {name:?} is not a valid name"))?;
-            let name = catalog.resolve(name, &project);
+            let name = if let Some(name) = MountName::resolve(text, &id.project) {
+                name
+            } else {
+                let (project, name) =
+                    text.split_once('/').unwrap_or((id.project.as_str(), text.as_str()));
+                let project: ProjectName = parse(field, project)?;
+                let is_allowed = settings.all_projects || project == id.project;
+                require(is_allowed, format!("{field}: {text} is not in project {}", id.project))?;
+                require(is_volume_name(name), format!("{field}: {name:?} is not a valid name"))?;
+                catalog.resolve(name, &project)
+            };
             require(
                 exception == VolumeException::Live || !named.contains(&name),
                 format!("{field}: {text} is in volumes too; remove it from one"),
@@ -165,6 +171,9 @@ fn spec_of(
     let zone = parse("zone", settings.zone.as_deref().unwrap_or("UTC"))?;
     let volumes = volumes.iter().map(|name| {
         check_text("volumes", name)?;
+        if let Some(name) = MountName::resolve(name, &id.project) {
+            return Ok(name);
+        }
         require(is_volume_name(name), format!("volumes: {name:?} is not a valid name"))?;
         Ok(catalog.resolve(name, &id.project))
     });

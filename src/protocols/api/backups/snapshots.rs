@@ -5,7 +5,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 
-use super::{find, id_of};
+use super::{find, id_of, mounts};
 use crate::api::volumes::single::VolumeTarget;
 use crate::api::volumes::started::StartedOperation;
 use crate::control::{Caller, Context, Problem};
@@ -13,7 +13,7 @@ use crate::http::extract::{JsonBody, NoIdempotencyKey, Params, PathParam};
 use crate::http::reply::ProblemResponse;
 use crate::http::routes::{Route, route};
 use crate::model::backups::{
-    BackupItem, BackupItemKind, BackupPlan, BackupScope, BackupSnapshot, CopyBackup,
+    BackupItem, BackupItemKind, BackupPlan, BackupScope, BackupSnapshot, CopyBackup, MountName,
     SnapshotLineage,
 };
 use crate::model::name::BackupName;
@@ -312,7 +312,7 @@ pub(super) async fn restore_backup(
     PathParam(name): PathParam<BackupName>,
     Params(RestoreBackupQuery { project, detach }): Params<RestoreBackupQuery>,
     NoIdempotencyKey: NoIdempotencyKey,
-    JsonBody(request): JsonBody<RestoreBackup>,
+    JsonBody(mut request): JsonBody<RestoreBackup>,
 ) -> Result<Response, ProblemResponse> {
     let query = BackupProject { project };
     caller.audit.describe(serde_json::json!(request));
@@ -325,6 +325,9 @@ pub(super) async fn restore_backup(
             plan.id, plan.spec.target
         );
         return Err(Problem::conflict(why).into());
+    }
+    if let Some(name) = MountName::resolve(&request.volume, &plan.id.project) {
+        request.volume = name;
     }
     // Without a permit: the targets of others must not delay it.
     let (repository, listed) = open(&context, &plan).await?;
@@ -397,9 +400,16 @@ pub(super) async fn restore_backup(
     }
     let RestoreChoice { snapshot, item, warning, .. } = choice;
     let is_process = item.kind == BackupItemKind::ProcessVolume;
-    let named = (name, Some(item.project.to_string()), node, is_process);
-    let target = VolumeTarget::find(&context, &caller, named, request.name.is_some()).await?;
-    let mut restore = target.into_restore(OperationKind::Restore, &caller)?;
+    let mut restore = match MountName::parse(&item.name) {
+        Some(mount) if request.name.is_none() => {
+            mounts::restore_of(&context, &caller, item, mount, &node).await?
+        }
+        _ => {
+            let named = (name, Some(item.project.to_string()), node, is_process);
+            let target = VolumeTarget::find(&context, &caller, named, request.name.is_some());
+            target.await?.into_restore(OperationKind::Restore, &caller)?
+        }
+    };
     let name = restore.reply.name.clone();
     let node = restore.node.name.clone();
     if restore.is_process != is_process || !restore.has_record {

@@ -39,7 +39,7 @@ const NODES_IN_FLIGHT: usize = 64;
 static IN_FLIGHT: Semaphore = Semaphore::const_new(256);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 
-pub(super) fn node_named<'s>(state: &'s ClusterState, name: &str) -> Result<&'s Node, Problem> {
+pub(crate) fn node_named<'s>(state: &'s ClusterState, name: &str) -> Result<&'s Node, Problem> {
     let node = name.parse().ok().and_then(|name| state.node(&name));
     Ok(node.ok_or_else(|| Problem::not_found("node", name))?)
 }
@@ -87,7 +87,7 @@ pub(super) fn unexpected() -> Problem {
 }
 
 /// The volumes of a node with this name; all if it is empty.
-pub(super) async fn on_node(
+pub(crate) async fn on_node(
     context: &Context,
     node: &Node,
     name: &str,

@@ -1,6 +1,7 @@
 //! One run of a backup. A job that fails or hangs does not keep the `volumes` of others from being
 //! saved.
 
+mod mounts;
 mod queue;
 mod volumes;
 
@@ -279,6 +280,9 @@ impl BackupAttempt<'_> {
         source: &BackupSource,
         snapshot: &BackupSnapshot,
     ) -> Result<Option<SavedCopy>, BackupRunError> {
+        if source.is_mount() {
+            return self.inspect_mount(source, snapshot).await;
+        }
         let BackupSource { volume, copy, project, .. } = source;
         let name = source.name();
         let state = self.controller.state();
@@ -351,7 +355,7 @@ impl BackupAttempt<'_> {
         group: &[BackupSource],
         progress: watch::Sender<WorkerProgress>,
     ) -> Result<Option<SavedGroup>, BackupRunError> {
-        let node = &group[0].copy.node;
+        let Some(node) = group.first().map(|one| &one.copy.node) else { return Ok(None) };
         let mut snapshot = self.new_snapshot(node.as_str());
         let mut saved = Vec::new();
         let mut stamps = BTreeMap::new();
@@ -370,8 +374,8 @@ impl BackupAttempt<'_> {
             let project = source.project.clone();
             let series = one.backup.series.clone();
             let record = volume.and_then(|it| it.copies.get(&source.copy));
-            let expected = record.and_then(VolumeCopy::expected_stamp);
-            stamps.extend(expected.map(|stamp| (source.name(), *stamp)));
+            let expected = record.and_then(VolumeCopy::stamp_record);
+            stamps.extend(expected.map(|record| (source.name(), record.clone())));
             let stamp = record.and_then(VolumeCopy::recorded_stamp).cloned().map(Box::new);
             snapshot.items.push(BackupItem { kind, project, name: source.name(), series, stamp });
             saved.push(one);

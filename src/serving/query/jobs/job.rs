@@ -347,7 +347,7 @@ pub fn status(
     let (volumes, volume_warnings) = crate::volumes::records::of_job(state, id, job);
     JobStatus {
         derived_from: job.derived_from(),
-        volumes,
+        volumes: [volumes, crate::backups::mounts_of(state, id)].concat(),
         row: row_of(state, now, id, job, &counts, redactor),
         sentence: match state.topic_problem(job.spec()) {
             Some(why) if job.active() => {
@@ -378,7 +378,7 @@ pub fn status(
         images: image::pinned(job, job.current().version),
         warnings: image::warnings(state, job, redactor)
             .into_iter()
-            .chain(crate::volumes::unused_data::of_job(state, id, job))
+            .chain(crate::volumes::losses::of_job(state, id, job))
             .chain(volume_warnings)
             .chain(crate::volumes::held::home_warning(state, id, job))
             .chain(crate::volumes::held::read_only_warnings(state, job.spec()))

@@ -1,8 +1,9 @@
 //! What backups save, and which replica gets a restored copy.
 
 use super::*;
-use crate::model::backups::{BackupId, BackupSpec, CopyBackup};
+use crate::model::backups::{BackupId, BackupSpec, CopyBackup, VolumeException};
 use crate::model::values::raw_bytes::RawBytes;
+use crate::model::volumes::data::DataMount;
 use crate::state::backups::{BackupAction, BackupSource, consistency_groups};
 
 fn nightly() -> BackupId {
@@ -68,4 +69,49 @@ fn only_backups_that_come_from_a_snapshot_are_paused() {
             (is_paused, is_paused, None)
         );
     }
+}
+
+/// The names in each snapshot of a backup of `db`, whose two replicas share a node and have found
+/// data in these mounts.
+fn snapshots_of(found: Option<Vec<DataMount>>, spec: BackupSpec) -> Vec<String> {
+    let mut cluster = Cluster::new(0);
+    let mut node = Node::example("n0").spec;
+    node.volume_roots = ["/".into()].into();
+    cluster.apply(Command::RegisterNode { spec: node });
+    let file = "{ job: db, replicas: 2, image: 'a:1', volumes: ['/srv/up:/up', '/nfs:/nfs'] }";
+    cluster.submit(orch_jobfile::read(file, orch_jobfile::Format::Yaml).unwrap().remove(0));
+    for _ in 0..12 {
+        cluster.now = cluster.now + Millis::from_secs(5);
+        cluster.step(|_| AllocStatus::Running);
+    }
+    for alloc in Vec::from_iter(cluster.running("db").into_iter().cloned()) {
+        cluster.report(&alloc, |report| {
+            report.tasks.values_mut().for_each(|task| task.data = found.clone().into());
+        });
+    }
+    let put = BackupAction::Put { spec: spec.into(), sealed: RawBytes(Vec::new()), start: true };
+    cluster.apply(put.on(&nightly()));
+    let groups = cluster.state.backup_groups(cluster.state.backup_plans().get(&nightly()).unwrap());
+    let names = |group: &Vec<_>| Vec::from_iter(group.iter().map(BackupSource::name)).join(" ");
+    groups.iter().map(names).collect()
+}
+
+#[test]
+fn a_backup_has_the_mounts_with_data_once_unless_it_names_or_excludes_some() {
+    let found = vec![DataMount::HostPath("/srv/up".into()), DataMount::Anonymous("/data".into())];
+    let saved = |spec| snapshots_of(Some(found.clone()), spec);
+    assert_eq!(saved(BackupSpec::example()), ["db.0:/data db.1:/data /srv/up"]);
+    let exceptions = [("/srv/up".to_owned(), VolumeException::Excluded)].into();
+    assert_eq!(
+        saved(BackupSpec { exceptions, ..BackupSpec::example() }),
+        ["db.0:/data", "db.1:/data"]
+    );
+    let volumes = ["db.1:/data".to_owned()].into();
+    assert_eq!(saved(BackupSpec { volumes, ..BackupSpec::example() }), ["db.1:/data"]);
+}
+
+#[test]
+fn a_backup_asks_for_the_paths_that_no_agent_has_looked_at() {
+    assert_eq!(snapshots_of(None, BackupSpec::example()), ["/nfs /srv/up"]);
+    assert!(snapshots_of(Some(Vec::new()), BackupSpec::example()).is_empty());
 }

@@ -8,6 +8,7 @@ use super::record::{
     OperationVolume, OperationVolumeStatus,
 };
 use crate::limits::{MOVE_VOLUMES_MAX, PROJECT_OPERATION_VOLUMES_MAX};
+use crate::model::backups::is_mount_name;
 use crate::model::jobs::job::JobKind;
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::nodes::node::NodeState;
@@ -29,7 +30,7 @@ impl OperationOrder {
                 None => matches!(self.kind, OperationKind::Upload | OperationKind::Removal),
                 Some(OperationSource::Snapshot(_)) => {
                     matches!(self.kind, OperationKind::Restore | OperationKind::Recovery)
-                        && part.anonymous.is_none()
+                        && (part.anonymous.is_none() || is_mount_name(&part.volume.name))
                 }
                 Some(OperationSource::Copy { node, volume }) => {
                     self.kind == OperationKind::Recovery
@@ -176,7 +177,7 @@ impl State {
             }
             Some(_) => Ok(()),
             // The replicas of a copy that is gone wait, and can't be using it.
-            None if !part.exists => Ok(()),
+            None if !part.exists && !is_mount_name(name) => Ok(()),
             None if self.recorded_copy(node, &part.volume).is_some_and(VolumeCopy::is_gone) => {
                 Ok(())
             }

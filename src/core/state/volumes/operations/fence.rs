@@ -3,6 +3,7 @@
 use super::checks::conflict;
 use super::record::{OperationKind, OperationRecord, OperationVolume};
 use super::table::FenceKey;
+use crate::model::backups::MountName;
 use crate::model::jobs::allocation::Allocation;
 use crate::model::jobs::job::{JobKind, JobSpec};
 use crate::model::name::{JobId, NodeName};
@@ -113,6 +114,12 @@ impl State {
         if self.volumes.inactive_copy(node, &part.volume).is_some() {
             return None;
         }
+        if let Some(path @ MountName::HostPath(_)) = MountName::parse(&part.volume.name) {
+            return self.allocs_on(node).map(|alloc| &**alloc).find(|alloc| {
+                let mut tasks = self.spec_of(alloc).into_iter().flat_map(|spec| &spec.tasks);
+                !alloc.ended() && tasks.any(|task| path.is_written_by(task))
+            });
+        }
         let Some(own) = &part.anonymous else {
             self.recorded_copy(node, &part.volume)?;
             let (id, copy) = CopyId::parse(&part.volume, node);
@@ -157,7 +164,7 @@ impl State {
                 volume: mount.id.copy_name(copy.number),
                 project: id.project.clone(),
                 node: node.clone(),
-                status: self.copy_status(volume, copy),
+                loss: self.copy_loss(volume, copy)?,
             })
         })
     }
@@ -192,7 +199,13 @@ impl State {
         if table.open.is_empty() {
             return None;
         }
-        let mounted = Vec::from_iter(self.named_mounts(replica.spec).map(|(id, _)| id));
+        let mut mounted = Vec::from_iter(self.named_mounts(replica.spec).map(|(id, _)| id));
+        for path in replica.spec.tasks.iter().flat_map(|task| task.host_data_paths()) {
+            let name = MountName::HostPath(path).to_string();
+            mounted.extend(
+                [false, true].map(|is_process| VolumeId { name: name.clone(), is_process }),
+            );
+        }
         let waits = |one: &OperationRecord, part: &OperationVolume| {
             let node = &one.order.node;
             if let Some(own) = &part.anonymous {

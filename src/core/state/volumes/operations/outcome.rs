@@ -1,10 +1,14 @@
 //! What an operation changes in the records of its volumes.
 
+use std::sync::Arc;
+
 use super::record::{
     OperationKind, OperationOrder, OperationSource, OperationVolume, OperationVolumeStatus,
 };
-use crate::model::backups::CopyBackup;
+use crate::machine::cost;
+use crate::model::backups::{CopyBackup, MountName, is_mount_name};
 use crate::model::name::{AllocId, NodeName};
+use crate::model::volumes::data::{DataHome, DataMount};
 use crate::model::volumes::moves::{InactiveCopy, InactiveStatus};
 use crate::model::volumes::stamp::FoundStamp;
 use crate::model::volumes::volume::{VolumeEvent, VolumeId, VolumeIdentity};
@@ -44,6 +48,7 @@ impl ApplyContext<'_> {
             let found = part.result().and_then(|result| result.found.as_ref());
             match (found, &part.anonymous) {
                 (None, _) => self.record_removed(node, part),
+                _ if is_mount_name(&part.volume.name) => self.record_restored_mount(order, part),
                 (Some(found), None) => self.record_written(order, part, found),
                 (Some(_), Some(own)) if order.kind == OperationKind::Recovery => {
                     self.state.volumes.inactive.remove(&(node.clone(), part.volume.clone()));
@@ -55,6 +60,36 @@ impl ApplyContext<'_> {
         }
         self.renew_volume_grants(node);
         self.prune_dropped_volumes();
+    }
+
+    /// Accepts what a host path has now, and binds to its node the replicas that have lost their own.
+    fn record_restored_mount(&mut self, order: &OperationOrder, part: &OperationVolume) {
+        let Some(OperationSource::Snapshot(from)) = &part.source else { return };
+        let Some(name @ MountName::HostPath(_)) = MountName::parse(&from.item.name) else { return };
+        let is_same = |path: &&str| MountName::parse(path).as_ref() == Some(&name);
+        let recorded = self.state.host_paths_on(&order.node).map(|(path, _)| path).filter(is_same);
+        for path in Vec::from_iter(recorded.map(str::to_owned)) {
+            self.forget_host_path(&order.node, &path);
+        }
+        let jobs = self.state.jobs_of(&order.project).map(|(id, job)| (id.clone(), job.clone()));
+        for (id, mut job) in Vec::from_iter(jobs) {
+            let mounts = job.spec().all_tasks().flat_map(|task| {
+                let own = task.host_data_paths().filter(is_same);
+                own.map(|path| (task.name.clone(), DataMount::HostPath(path.to_owned())))
+            });
+            let home = DataHome { node: order.node.clone(), mounts: mounts.collect() };
+            let count = if home.mounts.is_empty() { 0 } else { job.replicas().max(1) };
+            self.work.add_each(1 + count as usize, cost::LOOKUP);
+            let is_own = |index: &u32| count == 1 || name.series(&id, *index) == from.item.series;
+            if let Some(index) = (0..count).find(is_own)
+                && !job.purged
+                && !job.data_homes.contains_key(&index)
+            {
+                Arc::make_mut(&mut job).data_homes.insert(index, home);
+                self.work.add(cost::JOB);
+                self.state.put_job(id, job);
+            }
+        }
     }
 
     fn record_written(
@@ -116,10 +151,7 @@ impl ApplyContext<'_> {
             && !is_inactive
         {
             self.forget_anonymous_data(own, node);
-            // A node that the replica has left may have an older volume for the same path.
-            if self.state.dropped_volume_node(&own.job, own.index, &own.path) == Some(node) {
-                self.record_anonymous_removal(&own.job, own.index, &own.path);
-            }
+            self.record_anonymous_removal_on(own, node);
         } else if self.state.is_unrecovered(node, &part.volume)
             || (self.state.lost_copies(&id).contains(&copy)
                 && self.state.job_needing(node, part).is_some())
@@ -145,7 +177,10 @@ impl ApplyContext<'_> {
         for part in
             order.volumes.iter().filter(|part| has_node || part.exists || has_identity(part))
         {
-            if part.status != OperationVolumeStatus::Waiting && !part.is_in_place(&order.node) {
+            if part.status != OperationVolumeStatus::Waiting
+                && !part.is_in_place(&order.node)
+                && !is_mount_name(&part.volume.name)
+            {
                 self.doubt_result(order, part);
             }
         }

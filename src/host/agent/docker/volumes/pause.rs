@@ -13,6 +13,7 @@ use crate::agent::docker::engine::{LABEL_ALLOC, LABEL_CLUSTER, LABEL_NODE};
 use crate::agent::probe::Suspension;
 use crate::agent::tasks::runtime::RuntimeError;
 use crate::agent::volumes::locks::{self, LockKey};
+use crate::model::backups::is_mount_name;
 use crate::model::name::AllocId;
 use crate::model::time::Millis;
 
@@ -44,12 +45,13 @@ impl<'p> ContainerPause<'p> {
                 paused.push(id);
             }
         }
+        let volume = Some(first.name.as_str()).filter(|name| !is_mount_name(name));
         // The engine would create an empty one.
-        if first.inspect().await?.is_none() {
+        if volume.is_some() && first.inspect().await?.is_none() {
             return Err(RuntimeError::NotFound(format!("volume {} not found", first.name)));
         }
         let cleanup = CleanupActions { paused, ..CleanupActions::default() };
-        let container = first.mount(Some(&first.name), cleanup).await?;
+        let container = first.mount(volume, cleanup).await?;
         let ids = &container.cleanup.paused;
         let mut guard = None;
         if !ids.is_empty() {
@@ -87,12 +89,18 @@ impl<'p> ContainerPause<'p> {
     }
 }
 
-/// The running containers that mount them, with their allocations.
+/// The running containers that mount them, with their allocations. For a host path, those are the
+/// `tasks` of its operation.
 async fn running(
     volumes: &[VolumeOperation],
 ) -> Result<BTreeMap<String, Option<AllocId>>, RuntimeError> {
     let mut running = BTreeMap::new();
     for volume in volumes {
+        if is_mount_name(&volume.name) {
+            let tasks = volume.tasks.iter();
+            running.extend(tasks.filter_map(|it| Some((it.handle.clone()?, Some(it.key.alloc)))));
+            continue;
+        }
         for container in volume.containers(false).await? {
             let label = |key: &str| Some(container.labels.as_ref()?.get(key)?.as_str());
             let is_own = label(LABEL_CLUSTER) == Some(&volume.owner.cluster_label())

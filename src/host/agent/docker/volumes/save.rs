@@ -6,16 +6,56 @@ use std::time::Duration;
 
 use bollard::models::{Mount, MountType};
 use bytes::{Buf as _, Bytes};
+use serde_json::Value;
 use tokio::sync::mpsc;
 
+use super::anonymous::{LABEL_REPLICA, LABEL_TARGET};
+use super::list::items;
 use super::{ContainerPause, VolumeOperation};
 use crate::agent::docker::containers::files;
 use crate::agent::docker::containers::temporary::CleanupActions;
+use crate::agent::docker::engine::{
+    Docker, LABEL_ALLOC, LABEL_CLUSTER, LABEL_JOB, LABEL_NODE, LABEL_TASK,
+};
+use crate::agent::tasks::launch_spec::TaskOwner;
 use crate::agent::tasks::runtime::{ExecOutput, RuntimeError};
 use crate::agent::volumes::store::{NoCopy, VolumeStore as _};
 use crate::archive::volume::{self, DIRECTORY, VolumeOrigin};
 use crate::archive::volume_directory::{self, Pipes};
 use crate::limits::{SESSION_CHUNK_BYTES, SESSION_QUEUE_MAX, VOLUME_STALL_MS};
+use crate::model::backups::MountName;
+use crate::model::name::AllocId;
+use crate::rpc::v1::EngineVolume;
+
+impl Docker {
+    /// The newest anonymous volume that has this name in backups, which is the one that a task gets.
+    pub(crate) async fn find_anonymous(
+        &self,
+        owner: &TaskOwner,
+        name: &MountName<'_>,
+    ) -> Result<Option<EngineVolume>, RuntimeError> {
+        let MountName::Anonymous { job, index, task, target } = name else { return Ok(None) };
+        let mut wanted = vec![
+            (LABEL_CLUSTER, owner.cluster_label()),
+            (LABEL_NODE, owner.node.to_string()),
+            (LABEL_JOB, job.to_string()),
+            (LABEL_REPLICA, index.to_string()),
+            (LABEL_TARGET, (*target).to_owned()),
+        ];
+        wanted.extend(task.map(|task| (LABEL_TASK, task.to_owned())));
+        let mut newest = None::<(AllocId, String)>;
+        let listed: Value = self.engine.get("/volumes").await?;
+        for one in items(&listed["Volumes"]) {
+            let one = self.anonymous.with_labels(one.clone()).await;
+            if wanted.iter().all(|(key, value)| one["Labels"][*key] == *value) {
+                let alloc = one["Labels"][LABEL_ALLOC].as_str().and_then(|it| it.parse().ok());
+                newest = newest.max(alloc.zip(one["Name"].as_str().map(str::to_owned)));
+            }
+        }
+        let Some((_, name)) = newest else { return Ok(None) };
+        Ok(self.list_volumes(owner, &name, false).await?.pop())
+    }
+}
 
 impl VolumeOperation {
     /// Sends the file to `output`; ends early when its receiver is dropped. If the volume

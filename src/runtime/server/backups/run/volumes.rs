@@ -9,7 +9,7 @@ use futures::stream::FuturesUnordered;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
-use super::queue::{SaveQueue, describe, writers_of};
+use super::queue::{SaveQueue, writers_of};
 use super::{
     BackupAttempt, BackupRunError, SavedGroup, SavedSeries, add_error, add_snapshot, one_line,
     with_cause,
@@ -32,11 +32,10 @@ const UNFINISHED_SHOWN: usize = 8;
 /// The length of a changed file's path that is kept.
 const PATH_BYTES: usize = 200;
 
-type GroupResult = Result<Option<SavedGroup>, BackupRunError>;
-
 enum EndedWork {
     Command(JobId, Result<(), BeforeCommandError>),
-    Group(u64, Vec<BackupSource>, Box<GroupResult>),
+    /// With the errors for what was not saved of it.
+    Group(u64, Option<Box<SavedGroup>>, Vec<String>),
     /// With the number of unverified groups that there were at its start.
     Verification(usize, Result<(), BackupRunError>),
 }
@@ -110,11 +109,8 @@ impl BackupAttempt<'_> {
                 let (progress, worker) = watch::channel(WorkerProgress::default());
                 workers.push(worker);
                 work.push(Box::pin(async move {
-                    let result = match self.save_group(&group, progress).await {
-                        Err(error) => Err(self.with_own_remedy(&group, error).await),
-                        saved => saved,
-                    };
-                    EndedWork::Group(id, group, Box::new(result))
+                    let (saved, errors) = self.save_parts(&group, progress).await;
+                    EndedWork::Group(id, saved.map(Box::new), errors)
                 }));
             }
             let is_due = queue.is_idle() || verify_at <= Instant::now();
@@ -137,13 +133,13 @@ impl BackupAttempt<'_> {
                         );
                     }
                 }
-                Ok(Some(EndedWork::Group(id, group, result))) => {
+                Ok(Some(EndedWork::Group(id, saved, errors))) => {
                     queue.end_group(id);
-                    match *result {
-                        Ok(None) => {}
-                        Ok(Some(saved)) if self.needs_verification() => unverified.push(saved),
-                        Ok(Some(saved)) => self.add_saved(report, &mut series, saved).await?,
-                        Err(why) => add_error(report, &format!("{}: {why}", describe(&group))),
+                    errors.iter().for_each(|error| add_error(report, error));
+                    match saved {
+                        None => {}
+                        Some(saved) if self.needs_verification() => unverified.push(*saved),
+                        Some(saved) => self.add_saved(report, &mut series, *saved).await?,
                     }
                 }
                 Ok(Some(EndedWork::Verification(count, result))) => {
@@ -297,7 +293,7 @@ impl BackupAttempt<'_> {
 
     /// Agents end some errors with `--live`, which suits `orch volume save`. For a
     /// backup, that flag would apply to all volumes, so this names the setting of one.
-    async fn with_own_remedy(
+    pub(super) async fn with_own_remedy(
         &self,
         group: &[BackupSource],
         error: BackupRunError,

@@ -2,8 +2,11 @@
 
 use super::members::unnamed;
 use super::*;
-use crate::model::backups::{BackupId, BackupItem, BackupItemKind};
+use crate::model::backups::{BackupId, BackupItem, BackupItemKind, BackupSnapshot, BackupSpec};
 use crate::model::servers::Server;
+use crate::model::values::raw_bytes::RawBytes;
+use crate::planner::volume_recovery::{RepositoryContents, VolumeRecoveryInputs, plan_recovery};
+use crate::state::backups::BackupAction;
 use crate::state::snapshots::recovery::RecoveryRequest;
 use crate::state::volumes::{
     AnonymousMount, OperationChange, OperationKind, OperationOrder, OperationPhase,
@@ -431,4 +434,56 @@ fn half_a_recovery_is_discarded_when_its_node_is_removed() {
     assert!(site.advance(written));
     site.remove_host("n1");
     assert_eq!(site.inactive("n1"), Some("discarded"));
+}
+
+#[test]
+fn a_recovery_names_a_lost_host_path_whose_restore_then_binds_its_replica() {
+    let mut site = Site::new();
+    site.cluster.apply(Command::FoundCluster { cluster_id: 1 });
+    for name in ["n0", "n1", "n2"] {
+        let mut spec = site.cluster.state.node(&on(name).node).unwrap().spec.clone();
+        spec.volume_roots = ["/".into()].into();
+        site.cluster.apply(Command::RegisterNode { spec });
+    }
+    let job =
+        plain("db", "volumes: ['/srv/pg:/d'], placement: { prefer: [{ 'node.name == n1': 100 }] }");
+    site.cluster.submit(job.clone());
+    site.settle();
+    let Some(OperationSource::Snapshot(mut from)) = snapshot() else { unreachable!() };
+    from.item.name = "/srv/pg".into();
+    let spec = BackupSpec::example().into();
+    let put = BackupAction::Put { spec, sealed: RawBytes(Vec::new()), start: false };
+    site.cluster.apply(put.on(&from.backup));
+    let saved = BackupSnapshot {
+        id: from.snapshot.clone(),
+        host: "gone".into(),
+        items: vec![from.item.clone()],
+        ..BackupSnapshot::default()
+    };
+    let mut inputs = VolumeRecoveryInputs::default();
+    let contents = RepositoryContents::Listed { snapshots: vec![saved], losses: Vec::new() };
+    inputs.repositories.insert(from.backup.clone(), contents);
+    let plan = plan_recovery(&site.cluster.state, &Default::default(), &inputs).unwrap();
+    let command = "orch backup restore nightly /srv/pg --snapshot 4f9c01ab --replace --node NODE";
+    assert!(plan.volumes.is_empty() && plan.warnings.concat().ends_with(command), "{plan:?}");
+
+    let id = VolumeId { name: from.item.name.clone(), is_process: false };
+    let source = Some(OperationSource::Snapshot(from));
+    let part = OperationVolume { exists: true, source, ..OperationVolume::new(id.clone()) };
+    let restore = |node| operation(OperationKind::Restore, node, part.clone());
+    site.assert_operation_refused(restore("n1"), "in use by db");
+    site.stop_db_for_operation();
+    assert!(site.start_operation(restore("n2")));
+    site.cluster.submit(job);
+    site.settle();
+    assert!(site.nodes("db").is_empty());
+    assert!(site.advance(OperationStep::Begin(0)));
+    site.make(&on("n2"));
+    let found = Some(FoundVolume { id: id.clone(), ..site.found(&on("n2")) });
+    site.disks.clear();
+    let result = OperationResult { found, ..Default::default() };
+    assert!(site.advance(OperationStep::Written(0, result.into())));
+    site.settle();
+    assert_eq!(site.nodes("db"), ["n2"]);
+    assert!(site.cluster.state.volumes().get(&id).is_none());
 }
