@@ -148,7 +148,7 @@ fn a_process_waits_for_the_disk_to_which_its_files_were_moved() {
     shell.run("orch stop db --wait").ok();
 
     drop(disk);
-    shell.run("orch volume save data b").ok().says(&["may lack later writes"]);
+    shell.run("! orch volume save data b").ok().says(&["not the one with its data"]);
     shell.run("orch restart db --detach").ok();
     shell.wait("orch status db | grep 'bring back that data'");
     shell.run(&format!("[ ! -e {volume}/starts ]")).ok();
@@ -286,7 +286,7 @@ fn a_job_waits_on_an_older_copy_of_its_agents_data_directory() {
     cluster.start_member("n1");
     shell.wait("orch volume status data | grep 'n1: replaced'");
     shell.wait("orch status db | grep 'continue with the files that are there now'");
-    shell.run("orch volume save data file").ok().says(&["the copy on n1 is replaced"]);
+    shell.run("! orch volume save data file").ok().says(&["not the one with its data"]);
     has_starts(1);
     shell.run("orch volume reset data").ok();
     has_starts(2);

@@ -36,4 +36,8 @@ fn pinned_jobs_get_their_own_copies_and_a_duplicate_is_removed_alone() {
         "origin: created at",
     ]);
     shell.run("orch exec primary -- ls d/rows").ok();
+
+    // The copy of the standby has other data.
+    shell.run("orch stop primary --purge --wait").ok();
+    shell.run("orch volume rm data --node n1").code(4).says(&["is the last copy"]);
 }

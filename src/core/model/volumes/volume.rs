@@ -350,7 +350,8 @@ pub fn rolled_back_text(
 ) -> String {
     let why = match gap {
         Some((found, recorded)) => format!(
-            "has the data of {}, and its jobs last had that of {}; bring back that data",
+            "has the data of {}, and its jobs last had that of {}; the disk with that data may \
+             not be mounted: bring back that data",
             found.to_rfc3339(),
             recorded.to_rfc3339()
         ),

@@ -154,7 +154,7 @@ impl<'s> NodeChoice<'s> {
                 if let Some(volume) = state.volumes().get(&mount.id)
                     && let Some(copy) = volume.users.get(id).and_then(|it| it.replicas.get(index))
                     && !mount.is_disposable
-                    && !state.copy_status(volume, copy).is_gone()
+                    && !state.is_gone(volume, copy)
                 {
                     nodes.insert(copy.node.clone());
                 }

@@ -222,7 +222,7 @@ impl<'i> SourceSearch<'i> {
             spares.iter().map(|(copy, _)| *copy).find(|copy| {
                 copy.node.as_str() == snapshot.host
                     && one.id.copy_name(copy.number) == item.name
-                    && !self.state.copy_status(volume, copy).is_gone()
+                    && !self.state.is_gone(volume, copy)
             })
         };
         let mut all = self.snapshots(one, known.series());
@@ -288,7 +288,7 @@ impl<'i> SourceSearch<'i> {
         for (copy, known) in volume.kept_copies() {
             if let Some(since) = volume.outdated_since(copy)
                 && is_only
-                && !self.state.copy_status(volume, copy).is_gone()
+                && !self.state.is_gone(volume, copy)
             {
                 copies.push((copy.node.clone(), one.id.copy(copy.number), since, &known.identity));
             }
@@ -312,7 +312,7 @@ impl<'i> SourceSearch<'i> {
             **copy != one.copy
                 && !volume.is_assigned(copy)
                 && volume.outdated_since(copy).is_none()
-                && !self.state.copy_status(volume, copy).is_gone()
+                && !self.state.is_gone(volume, copy)
         })?;
         let command = self.state.use_command(&one.id.copy(copy.number), copy.node.as_str());
         Some(RecoveryObstacle::SpareCopy { node: copy.node.clone(), command })
@@ -480,7 +480,7 @@ impl<'i> SourceSearch<'i> {
         let mut all = Vec::new();
         for (id, volume) in state.volumes().all() {
             for (copy, known) in volume.kept_copies() {
-                if !state.copy_status(volume, copy).is_gone()
+                if !state.is_gone(volume, copy)
                     && !known.backup.as_ref().is_some_and(|it| it.is_restored && it.at == at)
                     && !replicas_of(volume, copy, true).is_disjoint(&one.writers)
                 {

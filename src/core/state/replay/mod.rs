@@ -5,9 +5,12 @@
 
 mod agents;
 mod cells;
+mod dropped_volumes;
+mod sharers;
 mod topics;
 mod volumes;
 
 pub(crate) use self::agents::AgentFeature;
 pub(crate) use self::cells::CellCount;
+pub(crate) use self::dropped_volumes::{DroppedVolumeTable, MountPurpose};
 pub(crate) use self::volumes::{other_copy_refusal, remedies};

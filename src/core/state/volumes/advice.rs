@@ -1,7 +1,8 @@
 //! The words that lead an operator to `orch volume use`. None of them names the removal of a copy
 //! as the way to choose, since the operator may not know yet which one has the data.
 
-use super::binding::{CopyCondition, VolumeWait};
+use super::CopyLoss;
+use super::binding::VolumeWait;
 use super::table::CopyId;
 use crate::model::name::{NodeName, ProjectName};
 use crate::model::nodes::node::NodeState;
@@ -36,10 +37,10 @@ impl VolumeWait {
             Self::Choice { volume, command: None, .. } => {
                 format!("{self}, or remove the others: orch volume rm {volume} --node NODE")
             }
-            Self::Missing { volume, project, node, status } => {
+            Self::Missing { volume, project, node, loss } => {
                 let text = self.to_string();
                 let (what, _) = text.split_once("; ").unwrap_or_default();
-                let is_on_node = *status != CopyCondition::NodeRemoved;
+                let is_on_node = *loss != CopyLoss::NodeRemoved;
                 format!("{what}; {}", crate::replay::remedies(volume, node, project, is_on_node))
             }
             Self::Listing { volume, node, .. } => {

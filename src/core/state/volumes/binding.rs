@@ -4,13 +4,13 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use super::OperationKind;
 use super::advice::{UNMOUNTED_DISK, listing_advice, use_command};
 use super::table::{CopyId, CopyStatus, RecordOrigin, Volume, VolumeCopy, VolumeUser};
+use super::{CopyLoss, OperationKind};
 use crate::model::jobs::allocation::Allocation;
 use crate::model::jobs::job::{JobKind, JobSpec, VolumeSource};
 use crate::model::name::{JobId, NodeName, ProjectName};
-use crate::model::nodes::node::{Node, NodeState};
+use crate::model::nodes::node::Node;
 use crate::model::runs::workflow::StepAction;
 use crate::model::sources::source::ItemKey;
 use crate::model::time::Timestamp;
@@ -23,33 +23,6 @@ use crate::state::{Job, State};
 /// Copies in one message.
 const COPIES_LISTED: usize = 5;
 
-/// Whether the data of a copy can be used, by its record and the state of its node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum CopyCondition {
-    /// No task has used it yet.
-    New,
-    /// Its node is ready, and has it.
-    Present,
-    /// Its node is not ready. The data may still be there.
-    Unreachable,
-    /// Its node no longer has it.
-    Missing,
-    /// Its node was removed from the cluster.
-    NodeRemoved,
-    /// Its node has another volume of the same name.
-    Replaced,
-}
-
-impl CopyCondition {
-    /// Whether the data is known to be gone, so that its replicas wait for an operator.
-    pub fn is_gone(self) -> bool {
-        match self {
-            Self::Missing | Self::NodeRemoved | Self::Replaced => true,
-            Self::New | Self::Present | Self::Unreachable => false,
-        }
-    }
-}
-
 /// Why a replica can run nowhere because of a volume.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum VolumeWait {
@@ -58,7 +31,7 @@ pub enum VolumeWait {
     /// A node that a recovery or restore has left out may have its data.
     Unconfirmed,
     /// Its copy is gone.
-    Missing { volume: String, project: ProjectName, node: NodeName, status: CopyCondition },
+    Missing { volume: String, project: ProjectName, node: NodeName, loss: CopyLoss },
     /// Its copy is behind its record, with the times of both; or its agent's data directory is.
     RolledBack {
         volume: String,
@@ -115,17 +88,17 @@ impl fmt::Display for VolumeWait {
                  restore; start all agents, pin each job with a host directory to the node that has \
                  it, then: orch volume confirm",
             ),
-            Self::Missing { volume, project, node, status } => {
-                match *status {
-                    CopyCondition::NodeRemoved => {
+            Self::Missing { volume, project, node, loss } => {
+                match *loss {
+                    CopyLoss::NodeRemoved => {
                         write!(f, "volume {volume} was on {node}, which was removed")
                     }
-                    CopyCondition::Replaced => {
+                    CopyLoss::Replaced | CopyLoss::Older => {
                         write!(f, "volume {volume} on {node} is not the one with its data")
                     }
-                    _ => write!(f, "volume {volume} is missing on {node}"),
+                    CopyLoss::Missing => write!(f, "volume {volume} is missing on {node}"),
                 }?;
-                let hint = if *status == CopyCondition::NodeRemoved { "" } else { UNMOUNTED_DISK };
+                let hint = if *loss == CopyLoss::NodeRemoved { "" } else { UNMOUNTED_DISK };
                 write!(f, "; {hint}run: {}", recover_command(project))
             }
             Self::Choice { volume, copies, more, command } => {
@@ -390,10 +363,9 @@ impl State {
                     })?,
             };
             let name = mount.id.copy_name(copy.number);
-            let status = self.copy_status(volume, copy);
-            if status.is_gone() {
+            if let Some(wait) = self.gone_wait(&mount.id, copy, &replica.job.project) {
                 // A start would create an empty copy, or use other data, in its place.
-                return Err(self.gone_wait(&mount.id, copy, &replica.job.project, status));
+                return Err(wait);
             }
             if let Some(wait) = self.copy_wait(replica, &mount.id, copy) {
                 return Err(wait);
@@ -414,19 +386,6 @@ impl State {
             bound.push((mount.id, copy));
         }
         Ok(bound)
-    }
-
-    /// Whether the data of a copy can be used.
-    pub fn copy_status(&self, volume: &Volume, copy: &CopyId) -> CopyCondition {
-        let status = volume.copies.get(copy).map(|copy| copy.status).unwrap_or_default();
-        match (self.node(&copy.node), status) {
-            (None, _) => CopyCondition::NodeRemoved,
-            (_, CopyStatus::Missing) => CopyCondition::Missing,
-            (_, CopyStatus::Replaced) => CopyCondition::Replaced,
-            (Some(node), _) if node.state != NodeState::Ready => CopyCondition::Unreachable,
-            (_, CopyStatus::New) => CopyCondition::New,
-            (_, CopyStatus::Present) => CopyCondition::Present,
-        }
     }
 
     /// Whether the copies of a volume decide where a replica runs, also before it has a record.
@@ -499,7 +458,7 @@ impl State {
                 // An empty copy is of no use to a reader, so it shares one if no other is left.
                 let unused = volume.kept_copies().map(|(copy, _)| copy).find(|copy| {
                     !of_job.contains(copy)
-                        && !self.copy_status(volume, copy).is_gone()
+                        && !self.is_gone(volume, copy)
                         && !self.excludes_node(replica.spec, &copy.node)
                         && self.copy_wait(replica, &mount.id, copy).is_none()
                 });
@@ -552,8 +511,7 @@ impl State {
         let chosen = self.chosen(replica.spec, &copies)?;
         // A host that is only cut off runs it too; `volume use` asks whether that is switched off.
         let runs = self.holders(id, own).any(|alloc| alloc.job == *replica.job)
-            || (self.has(Rule::DataStamps)
-                && self.copy_status(volume, own) == CopyCondition::Unreachable);
+            || (self.has(Rule::DataStamps) && self.is_unreachable(volume, own));
         // What a running replica writes would be missing from the restored copy.
         if runs { None } else { Some(chosen) }
     }

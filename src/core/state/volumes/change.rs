@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::binding::CopyCondition;
-use super::handover::HandoverTarget;
+use super::copies::HandoverTarget;
 use super::history::{CopyEnd, CopyOriginKind};
-use super::stamps::marks::ListedMark;
+use super::stamps::import::ListedMark;
 use super::table::{CopyId, CopyStatus, RecordOrigin, VolumeCopy};
 use super::{CopyChoice, MoveChange, MoveStep, OperationChange};
 use crate::model::backups::CopyBackup;
@@ -37,12 +36,16 @@ pub enum VolumeChange {
     RestoredFrom { node: NodeName, volume: FoundVolume, backup: CopyBackup },
     /// An operator has chosen the copies on a node.
     Chosen(CopyChoice),
-    /// An operator has removed the anonymous volume that a replica had at a path.
+    /// An operator has removed the anonymous volume that a replica had at a path; only in format 5.
     AnonymousRemoved { job: JobId, replica: u32, target: String },
     /// An operator confirms that each node which a recovery may have forgotten is connected.
     NodesConfirmed,
     /// A restore, an upload, a removal or a recovery that is a record.
     Operation(OperationChange),
+    /// An operator accepts what a host path has in place of its data.
+    HostPathReset { node: NodeName, path: String },
+    /// An operator gives up an anonymous volume that is gone.
+    AnonymousReset { node: NodeName, mount: super::AnonymousMount },
 }
 
 /// The volumes of a node at one moment.
@@ -57,6 +60,9 @@ pub struct VolumeListing {
     /// Whether it has all volumes of processes.
     pub has_processes: bool,
     pub volumes: Vec<FoundVolume>,
+    /// The host paths whose stamps it has read.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub host_paths: Vec<(String, FoundStamp)>,
 }
 
 /// A copy on a node.
@@ -91,7 +97,9 @@ impl Change for VolumeChange {
             Self::Listed(_) => "list_volumes",
             Self::Restored { .. } | Self::RestoredFrom { .. } => "restore_volume",
             Self::Removed { .. } | Self::AnonymousRemoved { .. } => "remove_volume",
-            Self::Reset { .. } => "reset_volume",
+            Self::Reset { .. } | Self::HostPathReset { .. } | Self::AnonymousReset { .. } => {
+                "reset_volume"
+            }
             Self::Move(_) => "move_volume",
             Self::Chosen(_) => "use_volume",
             Self::NodesConfirmed => "confirm_nodes",
@@ -104,6 +112,7 @@ impl Change for VolumeChange {
             Self::Move(MoveChange::Step { step: MoveStep::StampedSwitch(..), .. }) => {
                 Rule::DataStamps.format()
             }
+            Self::HostPathReset { .. } | Self::AnonymousReset { .. } => Rule::DataStamps.format(),
             _ => FORMAT_MIN,
         }
     }
@@ -120,7 +129,9 @@ impl Change for VolumeChange {
             | Self::RestoredFrom { volume: FoundVolume { id, .. }, .. }
             | Self::Removed { id, .. } => work(id),
             Self::Reset { id, copies } => work(id) * copies.len() as u64,
-            Self::Move(_) => cost::ALLOCATION,
+            Self::Move(_) | Self::HostPathReset { .. } | Self::AnonymousReset { .. } => {
+                cost::ALLOCATION
+            }
             Self::Chosen(choice) => choice.by_volume().keys().map(work).sum(),
             Self::AnonymousRemoved { .. } | Self::NodesConfirmed => cost::ROW,
             Self::Operation(change) => change.work(state),
@@ -149,6 +160,8 @@ impl Change for VolumeChange {
                 context.remove_copy(id, copy);
             }
             Self::NodesConfirmed => context.confirm_nodes(),
+            Self::HostPathReset { node, path } => context.reset_host_path(node, path)?,
+            Self::AnonymousReset { node, mount } => context.reset_anonymous(node, mount)?,
             Self::Reset { id, copies } => {
                 context.state.check_reset(id, copies)?;
                 for copy in copies {
@@ -192,18 +205,19 @@ impl State {
         let Some(copy) = copies.iter().find(|copy| !lost.contains(copy)) else { return Ok(()) };
         let name = id.copy_name(copy.number);
         let node = &copy.node;
-        let message = match self.copy_status(volume, copy) {
-            _ if !volume.copies.contains_key(copy) => {
-                return Err(Rejected::not_found("volume", format!("{name} on {node}")));
-            }
-            CopyCondition::Unreachable => format!(
+        if !volume.copies.contains_key(copy) {
+            return Err(Rejected::not_found("volume", format!("{name} on {node}")));
+        }
+        let message = if self.is_unreachable(volume, copy) {
+            format!(
                 "volume {name} may still be on {node}, which is not connected; if that node is gone \
                  for good, first: orch node remove {node}"
-            ),
-            _ => format!(
+            )
+        } else {
+            format!(
                 "volume {name} is not missing on {node}; to delete its data: orch volume rm {name} \
                  --node {node}"
-            ),
+            )
         };
         Err(Rejected::new(RejectedCode::Conflict, message))
     }
@@ -218,6 +232,7 @@ impl State {
             [self, &copy].map(|state| Vec::from_iter(state.volumes.on(&listing.node)));
         has_events
             || before != after
+            || self.host_paths_on(&listing.node).ne(copy.host_paths_on(&listing.node))
             || self.volumes.inactive != copy.volumes.inactive
             || self.volumes.former != copy.volumes.former
             || self.volumes.awaited.contains(&listing.node)
@@ -284,6 +299,7 @@ impl ApplyContext<'_> {
             self.record_found(&id, listed, origin);
         }
         self.renew_volume_grants(node);
+        self.observe_host_paths(node, &listing.host_paths);
         let was_awaited = self.state.volumes.awaited.remove(node).is_some();
         if was_unlisted || (was_awaited && self.state.awaited_node(false).is_none()) {
             let change = VolumeEvent::Listed;

@@ -1,5 +1,5 @@
 //! The history of copies: where each came from, and what was last known of those that have left the
-//! record of their volume. Operators choose among copies by it, and `returns` recognizes them by it.
+//! record of their volume. Operators choose among copies by it, and `copies` recognizes them by it.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -138,6 +138,9 @@ impl FormerCopy {
     }
 }
 
+/// What a message has in place of the size of a copy that was not measured.
+pub const SIZE_UNKNOWN: &str = "size unknown";
+
 impl Volume {
     /// A copy in a message for a project: `on n1 (3Mi, last written by db from …, created at …)`.
     pub(super) fn describe(&self, id: &CopyId, reader: &ProjectName) -> String {
@@ -145,7 +148,7 @@ impl Volume {
         let mut facts = vec![match copy.size {
             _ if copy.is_gone() => "missing".to_owned(),
             Some(size) => ByteSize(size).to_string(),
-            None => "size unknown".to_owned(),
+            None => SIZE_UNKNOWN.to_owned(),
         }];
         facts.push(match &copy.last_write {
             Some(last) => last.in_words(reader),

@@ -1,14 +1,15 @@
 //! The records of the stamps on copies (`model/volumes/stamp`).
 //!
 //! A copy that is behind its record, or lacks its stamp, counts as replaced. Until its first stamp,
-//! it is judged by the `marks` of 0.5.0.
+//! it is judged by the marks of 0.5.0 (`import`).
 
-pub(super) mod marks;
+pub(super) mod import;
 
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::change::FoundVolume;
 use super::table::{CopyId, CopyStatus, VolumeCopy};
+use crate::model::jobs::allocation::{Allocation, Grant};
 use crate::model::name::NodeName;
 use crate::model::time::Timestamp;
 use crate::model::volumes::stamp::{
@@ -75,6 +76,25 @@ impl VolumeCopy {
 }
 
 impl State {
+    /// The grant of an allocation with the newest marks and stamps, since its tasks start before a listing.
+    pub(crate) fn marked_grant(&self, alloc: &Allocation) -> Grant {
+        let mut grant = alloc.grant.clone();
+        if !grant.volumes.is_empty() {
+            let mut volumes = grant.volumes.to_vec();
+            for one in &mut volumes {
+                let id = CopyId { node: alloc.node.clone(), number: one.number };
+                let copy = self.volumes.get(&one.id).and_then(|volume| volume.copies.get(&id));
+                one.mark = copy.and_then(|copy| self.expected_mark(&alloc.node, copy));
+                one.stamp = copy.and_then(VolumeCopy::stamp_record).cloned().map(Box::new);
+                if one.expected.is_some() && self.has(Rule::DataStamps) {
+                    one.last_move = copy.map(|copy| copy.last_move.unwrap_or_default());
+                }
+            }
+            grant.volumes = volumes.into();
+        }
+        grant
+    }
+
     /// What the next listing of a node does with the stamps of its copies.
     pub fn stamp_orders(&self, node: &NodeName, now: Timestamp) -> Vec<StampOrder> {
         let copies = self

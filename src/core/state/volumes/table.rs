@@ -6,11 +6,10 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
-use super::handover::CopyHandover;
+use super::copies::CopyHandover;
 use super::history::{CopyOrigin, FormerCopy};
 use super::operations::{OperationRecord, OperationTable};
-use super::renames::MountPurpose;
-use super::stamps::marks::ReportedMark;
+use super::stamps::import::ReportedMark;
 use crate::machine::table::CounterJump;
 use crate::machine::time::{change_each, shift_all};
 use crate::model::backups::{BackupItem, CopyBackup, SnapshotPlace};
@@ -19,6 +18,7 @@ use crate::model::time::{TimeShift, Timestamp};
 use crate::model::volumes::moves::{InactiveCopy, InactiveStatus, VolumeMove};
 use crate::model::volumes::stamp::{DataStamp, StampRecord};
 use crate::model::volumes::volume::{VolumeId, VolumeIdentity};
+use crate::replay::MountPurpose;
 use crate::state::State;
 use crate::state::machine::table::Table;
 
@@ -31,11 +31,11 @@ pub struct Volume {
     /// The jobs that have mounted it, also purged ones.
     pub users: BTreeMap<JobId, VolumeUser>,
     /// An engine has it with a driver, which its jobs don't state. It then has no copies.
-    pub(super) has_driver: bool,
+    pub(crate) has_driver: bool,
     pub(super) origin: RecordOrigin,
-    /// What the last system job that was deleted had in it, since such a job is not among `users`.
+    /// Written only in format 5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) system_purpose: Option<(JobId, MountPurpose)>,
+    pub(crate) system_purpose: Option<(JobId, MountPurpose)>,
 }
 
 /// Where a record comes from, and so how far it can be trusted.
@@ -156,15 +156,15 @@ pub struct VolumeUser {
     pub has_many_writers: bool,
     /// The copy of each replica.
     pub replicas: BTreeMap<u32, CopyId>,
-    /// Only set once the job is deleted, since its specification has it until then.
+    /// Written only in format 5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) purpose: Option<MountPurpose>,
+    pub(crate) purpose: Option<MountPurpose>,
     /// The replicas that are holders of their copy: no other service has taken it from them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) turns: BTreeMap<u32, WriterTurn>,
     /// The services beside which it wrote to a copy before format 5, if they name it too.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub(super) sharers: BTreeSet<JobId>,
+    pub(crate) sharers: BTreeSet<JobId>,
 }
 
 /// The last run of a replica of a service as the writer of a volume.
@@ -252,7 +252,7 @@ impl Volume {
     }
 
     /// The kept copies, and the written ones if only system jobs have the volume, which bind nothing.
-    pub(super) fn copies_with_data(&self) -> impl Iterator<Item = &CopyId> {
+    pub(crate) fn copies_with_data(&self) -> impl Iterator<Item = &CopyId> {
         let all = self.copies.iter().filter(|(id, copy)| {
             self.is_kept(id, copy) || (self.users.is_empty() && copy.last_write.is_some())
         });
@@ -334,6 +334,7 @@ pub struct VolumeTable {
     /// It also has volumes whose last copy was given up.
     pub(super) former: OrdMap<VolumeId, Arc<Vec<FormerCopy>>>,
     pub(super) operations: OperationTable,
+    pub(super) host_paths: OrdMap<(NodeName, String), super::HostPathRecord>,
 }
 
 /// A row of a snapshot.
@@ -353,6 +354,7 @@ pub(crate) enum VolumeRow {
     Operation(Arc<OperationRecord>),
     LastOperation(u64),
     Joined(NodeName),
+    HostPath((NodeName, String), super::HostPathRecord),
 }
 
 impl VolumeTable {
@@ -364,6 +366,11 @@ impl VolumeTable {
     /// All, by name.
     pub fn all(&self) -> impl Iterator<Item = (&VolumeId, &Volume)> {
         self.all.iter().map(|(id, volume)| (id, &**volume))
+    }
+
+    /// Whether a host path has a record.
+    pub fn has_host_paths(&self) -> bool {
+        !self.host_paths.is_empty()
     }
 
     /// Whether there is no record, and no copy that may return.
@@ -457,7 +464,7 @@ impl VolumeTable {
         Arc::make_mut(self.all.entry(id.clone()).or_insert_with(|| Arc::new(new())))
     }
 
-    pub(super) fn get_mut(&mut self, id: &VolumeId) -> Option<&mut Volume> {
+    pub(crate) fn get_mut(&mut self, id: &VolumeId) -> Option<&mut Volume> {
         self.all.get_mut(id).map(Arc::make_mut)
     }
 
@@ -543,6 +550,7 @@ impl Table for VolumeTable {
                     .then_some(VolumeRow::LastOperation(self.operations.last)),
             )
             .chain(self.joined.iter().cloned().map(VolumeRow::Joined))
+            .chain(self.host_paths.clone().into_iter().map(|(at, it)| VolumeRow::HostPath(at, it)))
     }
 
     fn put_row(&mut self, row: VolumeRow) {
@@ -565,6 +573,7 @@ impl Table for VolumeTable {
             VolumeRow::Operation(one) => self.operations.put(one),
             VolumeRow::LastOperation(id) => self.operations.last = id,
             VolumeRow::Joined(node) => drop(self.joined.insert(node)),
+            VolumeRow::HostPath(key, record) => drop(self.host_paths.insert(key, record)),
         }
     }
 

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use super::binding::{CopyCondition, Replica, VolumeWait, job_in_words};
+use super::binding::{Replica, VolumeWait, job_in_words};
 use super::table::{CopyId, WriterTurn};
 use crate::model::jobs::allocation::{
     AllocStatus, Allocation, Desired, ReportKind, StopReason, TaskPhase,
@@ -58,7 +58,7 @@ impl State {
     }
 
     /// The mounts of a job for writing, with the names that the records have.
-    pub(super) fn recorded_write_mounts<'j>(&self, spec: &'j JobSpec) -> Vec<WriteMount<'j>> {
+    pub(crate) fn recorded_write_mounts<'j>(&self, spec: &'j JobSpec) -> Vec<WriteMount<'j>> {
         spec.write_mounts(self.isolated_as(&spec.id()).map(|_| &spec.project))
     }
 
@@ -223,8 +223,7 @@ impl State {
         // The copy may have a database that its old agent has not reported.
         let may_be_sole = holder.is_sole || (is_moving && replica.spec.is_long_running());
         let may_get_copy = || {
-            let status = self.volumes.get(id).map(|volume| self.copy_status(volume, holder.copy));
-            status == Some(CopyCondition::Present)
+            self.volumes.get(id).is_some_and(|volume| self.is_at_hand(volume, holder.copy))
                 && !self.excludes_node(replica.spec, node)
                 && (is_moving || holder.job != replica.job)
         };

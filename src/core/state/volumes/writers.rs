@@ -90,7 +90,7 @@ impl State {
     /// Whether a node has listed a copy that lacks recorded writes, and writes to no other. Another
     /// host that claims to be this node can then take its place without interrupting a writer.
     pub fn has_only_older_data(&self, node: &NodeName) -> bool {
-        let mut has_older = false;
+        let Some(mut has_older) = self.has_only_older_paths(node) else { return false };
         for (id, volume) in self.volumes.on(node) {
             for (copy, known) in volume.on(node).filter(|(_, known)| !known.is_disposable) {
                 let writes = |alloc: &Allocation| {

@@ -6,7 +6,6 @@ use utoipa::{IntoParams, ToSchema};
 use crate::encoding::open_enum::open_enum;
 use crate::encoding::time::Time;
 use crate::model::projects::project::ISOLATED_VOLUME;
-use crate::model::volumes::moves::InactiveStatus;
 
 /// A volume on one node, in a response that lists volumes. An anonymous volume is a volume that has
 /// no name in the job. For example, a `VOLUME` instruction in a container image creates one.
@@ -209,18 +208,6 @@ open_enum! {
         Outdated = "outdated",
         /// The copy is about to be removed.
         Discarded = "discarded",
-    }
-}
-
-impl From<&InactiveStatus> for VolumeCopyState {
-    fn from(status: &InactiveStatus) -> Self {
-        match status {
-            InactiveStatus::Incomplete(_) | InactiveStatus::Outdated { is_partial: true, .. } => {
-                Self::Incomplete
-            }
-            InactiveStatus::Outdated { .. } => Self::Outdated,
-            InactiveStatus::Discarded => Self::Discarded,
-        }
     }
 }
 

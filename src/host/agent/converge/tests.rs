@@ -52,6 +52,7 @@ fn assignment(id: u64, generation: u64, kind: JobKind, tasks: &[&str]) -> Assign
         spec: Arc::new(spec),
         owners: Vec::new(),
         is_canary: false,
+        expected: Default::default(),
     }
 }
 

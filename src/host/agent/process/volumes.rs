@@ -246,7 +246,7 @@ impl VolumeStore for ProcessVolumes {
     }
 
     fn stamp(&self, request: StampRequest) -> RuntimeFuture<'_, Option<FoundStamp>> {
-        let directory = self.path(&request.copy.name);
+        let directory = request.host_path().unwrap_or_else(|| self.path(&request.copy.name));
         Box::pin(stamp_directory(request, directory, self.data_dir()))
     }
 

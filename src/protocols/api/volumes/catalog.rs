@@ -14,7 +14,7 @@ use crate::model::volumes::volume::{VolumeId, VolumeIdentity};
 use crate::query;
 use crate::rpc::v1::EngineVolume;
 use crate::state::State;
-use crate::state::volumes::{CopyCondition, CopyId, CopyStatus, job_in_words};
+use crate::state::volumes::{CopyId, CopyState, CopyStatus, job_in_words};
 use crate::view::volumes::volume::{VolumeRow, isolated_parts, matches_name};
 
 /// How jobs declare a named volume.
@@ -137,14 +137,15 @@ impl VolumeCatalog {
             || inactive.is_some_and(|known| known.identity.differs_from(&found))
     }
 
-    /// Whether it is an older state of the recorded copy, and not another volume in its place.
-    pub(super) fn is_rolled_back(&self, volume: &EngineVolume, node: &NodeName) -> bool {
+    /// Whether it is an older state of a recorded copy that no replica has.
+    pub(super) fn is_older_and_unused(&self, volume: &EngineVolume, node: &NodeName) -> bool {
         let (id, copy) = copy_of(volume, node);
         let known = self.state.volumes().get(&id).and_then(|one| one.copies.get(&copy));
         let found = VolumeIdentity(volume.identity.clone());
         let stamp = volume.found_stamp().filter(|found| found.stamp().is_some());
         known.is_some_and(|known| {
             (known.is_rolled_back() || known.is_lacking_in(stamp.as_ref()))
+                && self.state.volumes().get(&id).is_some_and(|record| record.is_unused(&copy))
                 && !known.identity.differs_from(&found)
         })
     }
@@ -297,12 +298,14 @@ impl VolumeCatalog {
                     state.node(home).is_some_and(|it| it.state == NodeState::Ready)
                 })
             });
+        // Any other copy has older data than a current one, or that of another replica.
+        let is_current =
+            state.state_of_copy(node, &id.copy(copy.number)) == Some(CopyState::Current);
         let has_other = record.is_some_and(|record| {
-            record.kept_copies().any(|(other, _)| {
-                *other != copy && state.copy_status(record, other) == CopyCondition::Present
-            })
+            record.kept_copies().any(|(other, _)| *other != copy && state.is_at_hand(record, other))
         });
-        if has_no_data || is_in_use || has_moved || has_other || volume.has_driver {
+        let is_needed = is_current && record.is_some_and(|record| record.is_assigned(&copy));
+        if has_no_data || is_in_use || has_moved || (has_other && !is_needed) || volume.has_driver {
             return None;
         }
         let has_older = state.volumes().inactive_copies().any(|(at, named, _)| {
@@ -310,7 +313,11 @@ impl VolumeCatalog {
                 && CopyId::parse(named, at).0 == id
                 && state.volumes().outdated_copy(at, named).is_some()
         });
-        let what = if has_older && inactive.is_none() { "its newest data" } else { "its data" };
+        let what = if (has_older || has_other) && inactive.is_none() {
+            "its newest data"
+        } else {
+            "its data"
+        };
         let backup = match known.and_then(|known| known.backup.as_ref()) {
             Some(last) => format!(", whose last backup is of {}", last.at.to_rfc3339()),
             None => String::new(),

@@ -12,8 +12,10 @@ pub(super) mod list;
 mod lost_move;
 pub(super) mod moves;
 mod operations;
+mod places;
 mod recover;
 pub(super) mod single;
+pub(crate) mod sizes;
 pub(super) mod started;
 mod upload;
 

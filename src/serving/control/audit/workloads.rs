@@ -87,6 +87,8 @@ impl AuditDetails for VolumeChange {
             | Self::RestoredFrom { .. }
             | Self::Removed { .. }
             | Self::AnonymousRemoved { .. }
+            | Self::HostPathReset { .. }
+            | Self::AnonymousReset { .. }
             | Self::NodesConfirmed
             | Self::Move(_) => Value::Null,
         }

@@ -50,7 +50,7 @@ pub fn describe(state: &State, choice: &CopyChoice) -> VolumeChoice {
             if choice.spares(volume, other) {
                 continue;
             }
-            if state.copy_status(volume, other).is_gone() {
+            if state.is_gone(volume, other) {
                 // It was in use, so what was written to it last is lost.
                 leaves_newer_writes |= volume.is_assigned(other);
                 continue;

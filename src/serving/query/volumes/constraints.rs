@@ -61,7 +61,7 @@ fn waits_for_data(state: &State, id: &JobId, spec: &JobSpec, mount: &VolumeUse) 
     // A move does not overwrite the copy of a node that the job may run on.
     let allowed = volume.kept_copies().map(|(copy, _)| copy).find(|copy| {
         !state.excludes_node(spec, &copy.node)
-            && !state.copy_status(volume, copy).is_gone()
+            && !state.is_gone(volume, copy)
             && !volume.is_assigned(copy)
     });
     let choice = allowed.map(|copy| {

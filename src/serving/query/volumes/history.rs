@@ -138,7 +138,7 @@ fn outdated_warning(
     copy: &CopyId,
 ) -> Option<String> {
     let since = volume.outdated_since(copy)?.to_rfc3339();
-    if state.copy_status(volume, copy).is_gone() {
+    if state.is_gone(volume, copy) {
         return None;
     }
     Some(format!(

@@ -13,7 +13,9 @@ use crate::model::time::Millis;
 use crate::model::volumes::stamp::FoundStamp;
 use crate::model::volumes::volume::{VolumeId, VolumeUse, recover_command, rolled_back_text};
 use crate::planner::scheduler::refusal_when_empty;
-use crate::state::volumes::{CopyCondition, CopyId, OperationKind, OperationRecord, Volume};
+use crate::state::volumes::{
+    AsideCause, CopyId, CopyLoss, CopyState, OperationKind, OperationRecord, Volume,
+};
 use crate::state::{Job, State};
 use crate::view::encoding::time::Time;
 use crate::view::volumes::volume::{CopyRecord, JobVolume, VolumeCopyState};
@@ -33,14 +35,14 @@ pub fn record(
     }
     let volume = state.volumes().get(id)?;
     let known = volume.copies.get(copy)?;
-    let status = state.copy_status(volume, copy);
+    let loss = state.copy_loss(volume, copy);
     let users = volume.users.iter().filter(|(job, _)| visible(job));
     let replicas = users.flat_map(|(job, user)| {
         let own = user.replicas.iter().filter(|(_, own)| *own == copy);
         own.map(move |(index, _)| format!("{job}.{index}"))
     });
     Some(CopyRecord {
-        status: copy_state(status),
+        status: copy_status(state, volume, copy),
         disposable: known.is_disposable,
         only_copy: volume.kept_copies().map(|(id, _)| id).eq([copy]),
         replicas: replicas.take(SHOWN).collect(),
@@ -54,9 +56,9 @@ pub fn record(
         last_backup_at: known.backup.as_ref().map(|last| Time(last.at)),
         warning: if let Some(one) = recovery_of(state, id, copy) {
             Some(operations::row(state, one).message)
-        } else if status == CopyCondition::Replaced && known.is_rolled_back() {
+        } else if loss == Some(CopyLoss::Older) {
             lost_copy_advice(state, id, copy)
-        } else if status.is_gone() {
+        } else if loss.is_some() {
             let recover = || format!("run: {}", recover_command(&state.volume_project(id)));
             Some(lost_copy_advice(state, id, copy).unwrap_or_else(recover))
         } else {
@@ -66,15 +68,24 @@ pub fn record(
     })
 }
 
-/// The status of a current copy in the API.
-pub(crate) fn copy_state(condition: CopyCondition) -> VolumeCopyState {
-    match condition {
-        CopyCondition::New => VolumeCopyState::New,
-        CopyCondition::Present => VolumeCopyState::Present,
-        CopyCondition::Unreachable => VolumeCopyState::Unreachable,
-        CopyCondition::Missing => VolumeCopyState::Missing,
-        CopyCondition::NodeRemoved => VolumeCopyState::NodeRemoved,
-        CopyCondition::Replaced => VolumeCopyState::Replaced,
+/// The status in the API of one of the copies in the record of a volume.
+pub(crate) fn copy_status(state: &State, volume: &Volume, copy: &CopyId) -> VolumeCopyState {
+    if state.is_unreachable(volume, copy) {
+        return VolumeCopyState::Unreachable;
+    }
+    status_of(state.copy_state(volume, copy))
+}
+
+pub(super) fn status_of(state: CopyState) -> VolumeCopyState {
+    match state {
+        CopyState::New => VolumeCopyState::New,
+        CopyState::Left | CopyState::Aside(AsideCause::Outdated) => VolumeCopyState::Outdated,
+        CopyState::Current | CopyState::Aside(_) => VolumeCopyState::Present,
+        CopyState::Gone(CopyLoss::Missing) => VolumeCopyState::Missing,
+        CopyState::Gone(CopyLoss::NodeRemoved) => VolumeCopyState::NodeRemoved,
+        CopyState::Gone(CopyLoss::Replaced | CopyLoss::Older) => VolumeCopyState::Replaced,
+        CopyState::Incoming => VolumeCopyState::Incomplete,
+        CopyState::Discarded => VolumeCopyState::Discarded,
     }
 }
 
@@ -123,22 +134,15 @@ fn from_backup(state: &State, id: &VolumeId, copy: &CopyId) -> Option<String> {
 /// The first thing to check if a node no longer has a copy.
 fn unmounted(state: &State, id: &VolumeId, copy: &CopyId) -> Option<String> {
     let volume = state.volumes().get(id)?;
-    if !volume.copies.get(copy)?.is_gone() || state.node(&copy.node).is_none() {
-        return None;
-    }
+    let known = volume.copies.get(copy)?;
+    let loss = state.copy_loss(volume, copy).filter(|loss| *loss != CopyLoss::NodeRemoved)?;
     let name = id.copy_name(copy.number);
     let node = &copy.node;
-    let is_replaced = state.copy_status(volume, copy) == CopyCondition::Replaced;
-    if is_replaced && volume.copies.get(copy)?.is_rolled_back() {
-        return Some(rolled_back_text(
-            &name,
-            node,
-            &volume.project,
-            volume.copies.get(copy)?.stamp_gap(),
-            if volume.is_unused(copy) { None } else { volume.copies.get(copy)?.newer_backup() },
-        ));
+    if loss == CopyLoss::Older {
+        let saved_at = if volume.is_unused(copy) { None } else { known.newer_backup() };
+        return Some(rolled_back_text(&name, node, &volume.project, known.stamp_gap(), saved_at));
     }
-    let place = match volume.copies.get(copy)?.stamp_mismatch() {
+    let place = match known.stamp_mismatch() {
         Some(FoundStamp::MissingDisk(path)) if !path.is_empty() => {
             format!("subdirectory {path} of volume {name}")
         }
@@ -148,7 +152,7 @@ fn unmounted(state: &State, id: &VolumeId, copy: &CopyId) -> Option<String> {
         "the disk of {place} may not be mounted on {node}, or an old one is mounted over it; \
          mount or unmount that, and its jobs continue"
     );
-    if is_replaced {
+    if loss == CopyLoss::Replaced {
         text += &format!(
             "; or continue with the files that are there now, which may be outdated: orch volume \
              reset {name} --node {node} -p {}",
@@ -233,7 +237,7 @@ pub(crate) fn of_job(state: &State, id: &JobId, job: &Job) -> (Vec<JobVolume>, V
             JobVolume {
                 name: mount.id.copy_name(copy.number),
                 node: copy.node.to_string(),
-                status: copy_state(state.copy_status(volume, copy)),
+                status: copy_status(state, volume, copy),
                 last_backup_at: volume
                     .copies
                     .get(copy)

@@ -3,6 +3,7 @@
 mod copies;
 mod empty;
 mod held;
+mod older;
 mod writers;
 
 use std::collections::BTreeMap;

@@ -1,6 +1,7 @@
 //! A state that lacks the move of `data` from n0 to another node.
 
 use super::*;
+use crate::state::volumes::{AsideCause, CopyLoss, CopyState};
 
 const OUTDATED: &str = "volume data on n0 may be outdated, since a move has sent it to n3";
 
@@ -101,4 +102,24 @@ fn both_ends_of_a_move_have_a_warning_until_a_choice() {
         assert_eq!(state.handover_warning(&data(), &on("n0")), None);
         assert_eq!(state.volumes().get(&data()).unwrap().sender_of(&on("n3")), None);
     }
+}
+
+#[test]
+fn a_copy_has_one_state_and_does_not_move_while_it_awaits_a_choice() {
+    let states = |site: &Site| {
+        ["n0", "n3"].map(|node| site.cluster.state.state_of_copy(&on(node).node, &data()).unwrap())
+    };
+    let mut site = restored(&original(db("n0")), "n3");
+    site.register("n3", 1);
+    site.settle();
+    assert_eq!(states(&site)[0], CopyState::Aside(AsideCause::Sent));
+    let moved = site.cluster.state.move_members(&data(), None, &on("n0").node, &Default::default());
+    assert!(moved.unwrap_err().contains("awaits a choice"));
+
+    site.choose("n0");
+    site.settle();
+    assert_eq!(states(&site), [CopyState::Current, CopyState::Aside(AsideCause::Unused)]);
+    site.disks.remove(&on("n0"));
+    site.list(&on("n0").node);
+    assert_eq!(states(&site)[0], CopyState::Gone(CopyLoss::Missing));
 }

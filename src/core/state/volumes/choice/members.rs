@@ -9,7 +9,7 @@ use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::nodes::node::NodeState;
 use crate::model::volumes::volume::{VolumeId, VolumeUse};
 use crate::state::State;
-use crate::state::volumes::{CopyCondition, CopyId, OperationKind, job_in_words};
+use crate::state::volumes::{CopyId, CopyState, OperationKind, job_in_words};
 
 /// Why a copy can't be chosen. Each `job` is a name as the project of the request may see it.
 #[derive(Debug, thiserror::Error)]
@@ -206,26 +206,22 @@ impl State {
         named: &VolumeId,
         node: &NodeName,
     ) -> Option<&'static str> {
-        if self.volumes.outdated_copy(node, named).is_some() {
-            return None;
-        }
-        if self.volumes.inactive_copy(node, named).is_some() {
-            return Some("is incomplete, or is being removed");
-        }
         let (id, copy) = CopyId::parse(named, node);
         let volume = self.volumes.get(&id);
-        let Some((volume, known)) = volume.and_then(|one| Some((one, one.copies.get(&copy)?)))
-        else {
-            return Some("is not a recorded copy of a named volume");
-        };
-        match self.copy_status(volume, &copy) {
-            CopyCondition::Missing | CopyCondition::NodeRemoved | CopyCondition::Replaced => {
-                Some("has lost its data")
+        let known = volume.and_then(|volume| volume.copies.get(&copy));
+        match self.state_of_copy(node, named) {
+            None => Some("is not a recorded copy of a named volume"),
+            Some(CopyState::Left) => None,
+            Some(CopyState::Incoming | CopyState::Discarded) => {
+                Some("is incomplete, or is being removed")
             }
-            CopyCondition::New => Some("has not been used yet"),
-            _ if known.is_disposable => Some("is disposable, and keeps no job there"),
-            _ if known.is_unlisted => Some("has not been listed by its node yet"),
-            CopyCondition::Present | CopyCondition::Unreachable => None,
+            Some(CopyState::Gone(_)) => Some("has lost its data"),
+            Some(CopyState::New) if !self.is_unreachable(volume?, &copy) => {
+                Some("has not been used yet")
+            }
+            _ if known?.is_disposable => Some("is disposable, and keeps no job there"),
+            _ if known?.is_unlisted => Some("has not been listed by its node yet"),
+            Some(CopyState::New | CopyState::Current | CopyState::Aside(_)) => None,
         }
     }
 

@@ -39,8 +39,7 @@ impl State {
     /// The copy of a volume that was last mounted for writing, with that time if it is known.
     fn last_written(&self, id: &VolumeId) -> Option<(Option<Timestamp>, &CopyId)> {
         let volume = self.volumes.get(id)?;
-        let copies =
-            volume.kept_copies().filter(|(copy, _)| !self.copy_status(volume, copy).is_gone());
+        let copies = volume.kept_copies().filter(|(copy, _)| !self.is_gone(volume, copy));
         copies.map(|(copy, known)| (known.last_write.as_ref().map(|last| last.at), copy)).max()
     }
 

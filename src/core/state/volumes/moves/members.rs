@@ -16,7 +16,7 @@ use crate::replay::AgentFeature;
 use crate::state::State;
 use crate::state::format::Rule;
 use crate::state::volumes::binding::Replica;
-use crate::state::volumes::{CopyCondition, CopyId, job_in_words};
+use crate::state::volumes::{AsideCause, CopyId, CopyState, job_in_words};
 
 type ReplicaKey<'s> = (&'s JobId, u32);
 
@@ -315,13 +315,17 @@ impl State {
                 "{node} has no current copy of a named volume {name}; see: orch volume status {name}"
             ));
         };
-        let why = match self.copy_status(volume, &copy) {
+        let why = match self.copy_state(volume, &copy) {
             _ if volume.copies[&copy].is_disposable => "is disposable, and keeps no job there",
-            CopyCondition::Present | CopyCondition::Unreachable => return Ok(()),
-            CopyCondition::New => "has not been used yet",
-            CopyCondition::Missing | CopyCondition::NodeRemoved | CopyCondition::Replaced => {
-                "has lost its data"
+            CopyState::New if !self.is_unreachable(volume, &copy) => "has not been used yet",
+            CopyState::Gone(_) => "has lost its data",
+            // Its replicas would go with it, and it would seem the newer of the two.
+            CopyState::Aside(AsideCause::Sent)
+                if self.has(Rule::DataStamps) && volume.is_assigned(&copy) =>
+            {
+                "may be outdated, and awaits a choice"
             }
+            _ => return Ok(()),
         };
         Err(format!("volume {name} on {node} {why}; see: orch volume status {name}"))
     }

@@ -129,9 +129,15 @@ impl AnonymousVolumes {
             {
                 current = None;
             }
-            if let Some(last) = newest_of(&seen, order, &identity)
-                && !existing.contains(last)
+            let gone = newest_of(&seen, order, &identity).filter(|last| !existing.contains(last));
+            // The agent itself removes a renewed one whose files a task has deleted.
+            if (gone.is_some() || (current.is_none() && !order.renews_anonymous))
+                && order.expected.has_anonymous(&order.key.task, target)
+                && order.spec.keeps_anonymous(target)
             {
+                return Err(crate::agent::volumes::check::missing_anonymous(order, target));
+            }
+            if let Some(last) = gone {
                 self.missed.lock().entry(replica_task(order)).or_default().push(target.to_owned());
                 self.forget(&last.name).await;
             }

@@ -257,6 +257,7 @@ mod tests {
             spec: read(file, Format::Yaml).unwrap().remove(0).into(),
             owners: Vec::new(),
             is_canary: false,
+            expected: Default::default(),
         };
         let job = &assignment.spec;
         let owner = TaskOwner { cluster_id: 1, node: "n2".parse().unwrap() };

@@ -83,6 +83,7 @@ impl Site {
             since: site.cluster.state.stamp().index,
             has_containers: true,
             has_processes: true,
+            host_paths: Vec::new(),
             volumes: found.collect(),
         };
         site.cluster.apply(VolumeChange::Listed(listing).into());
@@ -509,6 +510,7 @@ impl Site {
             since: state.stamp().index,
             has_containers: true,
             has_processes: true,
+            host_paths: Vec::new(),
             volumes: vec![FoundVolume { stamp, ..self.found(&on(node)) }],
         };
         self.cluster.apply(VolumeChange::Listed(listing).into());

@@ -1,11 +1,10 @@
 //! The services that wrote to a copy side by side before agents allowed only one on a database.
 //!
 //! An agent pairs those that it finds at its upgrade, but has no record of stopped ones. So the state
-//! records the pairs when its format is raised, and each later grant has them.
+//! records the pairs when its format is raised to 5, and each later grant has them.
 
 use std::collections::BTreeSet;
 
-use super::table::CopyId;
 use crate::model::images::image::repository;
 use crate::model::jobs::allocation::ReportKind;
 use crate::model::jobs::job::{JobKind, JobSpec};
@@ -15,6 +14,7 @@ use crate::model::volumes::volume::VolumeId;
 use crate::model::volumes::writers::WriteMount;
 use crate::state::machine::cost;
 use crate::state::{ApplyContext, Job, State};
+use crate::volumes::CopyId;
 
 /// A service that has outlasted another by more than this may be its successor.
 const STOP_INTERVAL: Millis = Millis::from_secs(3600);
@@ -58,7 +58,7 @@ fn may_be_same_server(one: &WriteMount<'_>, other: &WriteMount<'_>) -> bool {
 
 impl State {
     /// The services with which a job has shared a volume before the upgrade.
-    pub(super) fn earlier_sharers(&self, job: &JobId, spec: &JobSpec, id: &VolumeId) -> Vec<JobId> {
+    pub(crate) fn earlier_sharers(&self, job: &JobId, spec: &JobSpec, id: &VolumeId) -> Vec<JobId> {
         let Some(volume) = self.volumes.get(id) else { return Vec::new() };
         let all = volume.users.get(job).into_iter().flat_map(|user| &user.sharers);
         let is_mutual =

@@ -6,22 +6,21 @@
 
 use std::sync::Arc;
 
-use super::binding::{Replica, VolumeWait};
-use super::change::FoundVolume;
-use super::history::{CopyEnd, CopyOriginKind, FormerCopy};
-use super::recovery::lists_volumes;
-use super::table::{CopyId, CopyStatus, Volume, VolumeCopy, VolumeTable};
 use crate::model::name::{NodeName, ProjectName};
 use crate::model::nodes::node::NodeState;
 use crate::model::time::Timestamp;
 use crate::model::volumes::volume::{VolumeEvent, VolumeId};
 use crate::state::format::Rule;
 use crate::state::machine::cost;
+use crate::state::volumes::change::FoundVolume;
+use crate::state::volumes::history::{CopyEnd, CopyOriginKind, FormerCopy};
+use crate::state::volumes::recovery::lists_volumes;
+use crate::state::volumes::table::{CopyId, CopyStatus, Volume, VolumeCopy, VolumeTable};
 use crate::state::{ApplyContext, State};
 
 impl VolumeCopy {
     /// Records that an operator has chosen this copy or another, which ends its alert.
-    pub(super) fn settle_return(&mut self) {
+    pub(in crate::volumes) fn settle_return(&mut self) {
         self.has_returned = false;
     }
 
@@ -43,7 +42,7 @@ impl Volume {
     }
 
     /// Leaves out the outdated copies, unless there is no other: a replica then has to wait.
-    pub(super) fn drop_outdated(&self, copies: &mut Vec<&CopyId>) {
+    pub(in crate::volumes) fn drop_outdated(&self, copies: &mut Vec<&CopyId>) {
         if copies.iter().any(|copy| self.outdated_since(copy).is_none()) {
             copies.retain(|copy| self.outdated_since(copy).is_none());
         }
@@ -71,7 +70,11 @@ impl Volume {
 
 impl VolumeTable {
     /// The former copy that a node has listed, also on a disk that was another node's.
-    pub(super) fn find_former(&self, id: &CopyId, listed: &FoundVolume) -> Option<&FormerCopy> {
+    pub(in crate::volumes) fn find_former(
+        &self,
+        id: &CopyId,
+        listed: &FoundVolume,
+    ) -> Option<&FormerCopy> {
         let all = self.former_copies(&listed.id);
         if let Some(own) = all.iter().find(|former| former.matches(id, &listed.identity)) {
             return Some(own);
@@ -86,11 +89,14 @@ impl VolumeTable {
 
 impl State {
     /// A ready node that may have a copy to withhold, and has not listed its volumes yet.
-    pub(super) fn returning_node(&self, id: &VolumeId) -> Option<&NodeName> {
+    pub(in crate::volumes) fn returning_node(&self, id: &VolumeId) -> Option<&NodeName> {
         self.returning_nodes(id).next()
     }
 
-    pub(super) fn returning_nodes(&self, id: &VolumeId) -> impl Iterator<Item = &NodeName> {
+    pub(in crate::volumes) fn returning_nodes(
+        &self,
+        id: &VolumeId,
+    ) -> impl Iterator<Item = &NodeName> {
         let former = self.volumes.former_copies(id).iter().filter(|former| former.is_unlisted);
         let known = self.volumes.get(id).into_iter().flat_map(|volume| &volume.copies);
         let known = known.filter(|(_, copy)| copy.is_unlisted).map(|(copy, _)| &copy.node);
@@ -102,29 +108,7 @@ impl State {
         })
     }
 
-    /// Why a replica may not start on a copy that is there.
-    pub(super) fn copy_wait(
-        &self,
-        replica: Replica<'_>,
-        id: &VolumeId,
-        copy: &CopyId,
-    ) -> Option<VolumeWait> {
-        let volume = self.volumes.get(id)?;
-        let known = volume.copies.get(copy).filter(|known| !known.is_disposable)?;
-        let is_withheld = (known.has_returned && !volume.is_assigned(copy))
-            || volume.outdated_since(copy).is_some();
-        if !is_withheld {
-            return self.handover_wait(replica.spec, id, copy);
-        }
-        Some(VolumeWait::Withheld {
-            volume: id.copy_name(copy.number),
-            copy: volume.describe(copy, &replica.job.project),
-            // Only a format that has the command withholds copies.
-            command: self.command_to_use(id, copy).unwrap_or_default(),
-        })
-    }
-
-    fn command_to_use(&self, id: &VolumeId, copy: &CopyId) -> Option<String> {
+    pub(super) fn command_to_use(&self, id: &VolumeId, copy: &CopyId) -> Option<String> {
         self.has(Rule::ChosenCopies)
             .then(|| self.use_command(&id.copy(copy.number), copy.node.as_str()))
     }
@@ -138,7 +122,7 @@ impl State {
     ) -> Option<String> {
         let volume = self.volumes.get(id)?;
         let known = volume.copies.get(copy)?;
-        if !known.has_returned || known.is_disposable || self.copy_status(volume, copy).is_gone() {
+        if !known.has_returned || known.is_disposable || self.is_gone(volume, copy) {
             return None;
         }
         let name = id.copy_name(copy.number);
@@ -174,7 +158,7 @@ impl ApplyContext<'_> {
     }
 
     /// Notes that a node has listed its volumes, and returns whether a former copy waited for that.
-    pub(super) fn confirm_former_copies(&mut self, node: &NodeName) -> bool {
+    pub(in crate::volumes) fn confirm_former_copies(&mut self, node: &NodeName) -> bool {
         let table = &mut self.state.volumes;
         let waits = |former: &FormerCopy| former.is_unlisted && former.copy.node == *node;
         self.work.add_each(table.former.len(), cost::SCAN);
@@ -190,7 +174,7 @@ impl ApplyContext<'_> {
     }
 
     /// Before a restore: the replicas of a copy whose node is not ready may change to the new one.
-    pub(super) fn remember_unreachable(&mut self, id: &VolumeId) {
+    pub(in crate::volumes) fn remember_unreachable(&mut self, id: &VolumeId) {
         let Some(volume) = self.state.volumes.get(id) else { return };
         let away = volume.copies.keys().filter(|copy| {
             self.state.node(&copy.node).is_some_and(|node| node.state != NodeState::Ready)
@@ -202,7 +186,12 @@ impl ApplyContext<'_> {
     }
 
     /// Follows the listing of a copy that has a record. `is_first`: its identity was not known.
-    pub(super) fn recognize_known(&mut self, id: &CopyId, listed: &FoundVolume, is_first: bool) {
+    pub(in crate::volumes) fn recognize_known(
+        &mut self,
+        id: &CopyId,
+        listed: &FoundVolume,
+        is_first: bool,
+    ) {
         let former = self.state.volumes.find_former(id, listed).cloned();
         let Some(copy) = self.state.volumes.copy_mut(&listed.id, id) else { return };
         if copy.status != CopyStatus::Present {
@@ -237,7 +226,7 @@ impl ApplyContext<'_> {
     }
 
     /// Gives a listed copy that had no record the history that it had as a former one.
-    pub(super) fn recognize_former(
+    pub(in crate::volumes) fn recognize_former(
         &mut self,
         id: &CopyId,
         listed: &FoundVolume,
@@ -266,7 +255,12 @@ impl ApplyContext<'_> {
     }
 
     /// Gives a listed copy the history and the replicas of the lost one whose disk it is on.
-    pub(super) fn recognize_disk(&mut self, id: &VolumeId, lost: &CopyId, new: &CopyId) {
+    pub(in crate::volumes) fn recognize_disk(
+        &mut self,
+        id: &VolumeId,
+        lost: &CopyId,
+        new: &CopyId,
+    ) {
         let known = self.state.volumes.get(id).and_then(|one| one.copies.get(lost)).cloned();
         self.replace_copy(id, lost, new);
         if self.state.has(Rule::CopyHistory) {
@@ -292,7 +286,7 @@ impl ApplyContext<'_> {
         }
     }
 
-    pub(super) fn mark_returned(&mut self, id: &VolumeId, copy: &CopyId) {
+    pub(in crate::volumes) fn mark_returned(&mut self, id: &VolumeId, copy: &CopyId) {
         let origin = self.origin_now(CopyOriginKind::Returned);
         let Some(volume) = self.state.volumes.get_mut(id) else { return };
         if volume.is_cache() {

@@ -3,11 +3,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::jobs::allocation::{Allocation, Grant};
-use crate::model::name::{NodeName, ProjectName};
+use crate::model::name::NodeName;
 use crate::model::volumes::volume::{CopyMark, VolumeId};
-use crate::state::format::Rule;
-use crate::state::volumes::binding::{CopyCondition, VolumeWait};
 use crate::state::volumes::change::FoundVolume;
 use crate::state::volumes::table::{CopyId, CopyStatus, VolumeCopy};
 use crate::state::{ApplyContext, State};
@@ -57,26 +54,6 @@ impl VolumeCopy {
 }
 
 impl State {
-    /// Why the replicas of a copy wait that is gone.
-    pub(in crate::volumes) fn gone_wait(
-        &self,
-        id: &VolumeId,
-        copy: &CopyId,
-        project: &ProjectName,
-        status: CopyCondition,
-    ) -> VolumeWait {
-        let known = self.volumes.get(id).and_then(|volume| volume.copies.get(copy));
-        let volume = id.copy_name(copy.number);
-        let project = project.clone();
-        let node = copy.node.clone();
-        if status == CopyCondition::Replaced && known.is_some_and(VolumeCopy::is_rolled_back) {
-            let gap = known.and_then(VolumeCopy::stamp_gap);
-            let saved_at = known.and_then(VolumeCopy::newer_backup);
-            return VolumeWait::RolledBack { volume, project, node, gap, saved_at };
-        }
-        VolumeWait::Missing { volume, project, node, status }
-    }
-
     /// The mark that the agent of a copy has to have.
     pub(in crate::volumes) fn expected_mark(
         &self,
@@ -98,25 +75,6 @@ impl State {
             return Some(ListedMark::RolledBack);
         }
         marks.last().copied().map(ListedMark::Newest)
-    }
-
-    /// The grant of an allocation with the newest marks and stamps, since its tasks start before a listing.
-    pub(crate) fn marked_grant(&self, alloc: &Allocation) -> Grant {
-        let mut grant = alloc.grant.clone();
-        if !grant.volumes.is_empty() {
-            let mut volumes = grant.volumes.to_vec();
-            for one in &mut volumes {
-                let id = CopyId { node: alloc.node.clone(), number: one.number };
-                let copy = self.volumes.get(&one.id).and_then(|volume| volume.copies.get(&id));
-                one.mark = copy.and_then(|copy| self.expected_mark(&alloc.node, copy));
-                one.stamp = copy.and_then(VolumeCopy::stamp_record).cloned().map(Box::new);
-                if one.expected.is_some() && self.has(Rule::DataStamps) {
-                    one.last_move = copy.map(|copy| copy.last_move.unwrap_or_default());
-                }
-            }
-            grant.volumes = volumes.into();
-        }
-        grant
     }
 }
 

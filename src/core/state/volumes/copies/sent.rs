@@ -6,15 +6,15 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::binding::VolumeWait;
-use super::change::FoundVolume;
-use super::table::{CopyId, Volume, VolumeCopy};
 use crate::model::jobs::job::JobSpec;
 use crate::model::name::NodeName;
 use crate::model::nodes::node::{Node, NodeState};
 use crate::model::volumes::stamp::FoundStamp;
 use crate::model::volumes::volume::{VolumeId, VolumeIdentity};
 use crate::state::machine::cost;
+use crate::state::volumes::binding::VolumeWait;
+use crate::state::volumes::change::FoundVolume;
+use crate::state::volumes::table::{CopyId, Volume, VolumeCopy};
 use crate::state::{ApplyContext, State};
 
 /// The copy that a move has written.
@@ -29,7 +29,7 @@ pub struct HandoverTarget {
 
 /// A move that the agent of its source has reported.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct CopyHandover {
+pub(in crate::volumes) struct CopyHandover {
     target: HandoverTarget,
     status: HandoverStatus,
 }
@@ -55,7 +55,7 @@ impl VolumeCopy {
     }
 
     /// Makes the copy usable again.
-    pub(super) fn settle_handover(&mut self) {
+    pub(in crate::volumes) fn settle_handover(&mut self) {
         self.outdated_at = None;
         if let Some(handover) = &mut self.handover {
             handover.status = HandoverStatus::Settled;
@@ -69,7 +69,7 @@ impl VolumeCopy {
 
 impl Volume {
     /// Adds the known copies to which these were sent.
-    pub(super) fn add_targets<'v>(&'v self, copies: &mut Vec<&'v CopyId>) {
+    pub(in crate::volumes) fn add_targets<'v>(&'v self, copies: &mut Vec<&'v CopyId>) {
         let mut next = 0;
         while let Some(id) = copies.get(next).copied() {
             next += 1;
@@ -108,7 +108,7 @@ impl Volume {
     }
 
     /// An operator gives up a copy, and so chooses the one from which it came.
-    pub(super) fn give_up_target(&mut self, id: &CopyId) {
+    pub(in crate::volumes) fn give_up_target(&mut self, id: &CopyId) {
         let Some(target) = self.copies.get(id).cloned() else { return };
         if target.open_handover().is_some() {
             // The data has moved again, so a third node may have newer data.
@@ -168,7 +168,7 @@ impl State {
 impl ApplyContext<'_> {
     /// Records the move that a listing reports. A listing without one settles nothing, since the
     /// agent may have lost its data directory.
-    pub(super) fn record_handover(&mut self, id: &CopyId, listed: &FoundVolume) {
+    pub(in crate::volumes) fn record_handover(&mut self, id: &CopyId, listed: &FoundVolume) {
         if let Some(target) = &listed.sent_to {
             self.record_sent(&listed.id, id, target);
         }
@@ -176,7 +176,7 @@ impl ApplyContext<'_> {
 
     /// Follows the first reading of a copy. If it continues the data of one that replicas have, the
     /// servers have forgotten the move or the restore that made it.
-    pub(super) fn withhold_ancestors(&mut self, id: &CopyId, listed: &FoundVolume) {
+    pub(in crate::volumes) fn withhold_ancestors(&mut self, id: &CopyId, listed: &FoundVolume) {
         let Some(found) = listed.stamp.as_ref().and_then(FoundStamp::stamp) else { return };
         let Some(volume) = self.state.volumes.get(&listed.id) else { return };
         let ancestors = volume.kept_copies().filter(|(other, known)| {
