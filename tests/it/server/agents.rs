@@ -310,7 +310,7 @@ async fn the_original_displaces_a_clone_with_an_older_stamp_that_has_connected_f
             has_containers: false,
             has_processes: true,
             volumes: vec![volume],
-            host_paths: Vec::new(),
+            mounts: Vec::new(),
         };
         server.propose(VolumeChange::Listed(listing).into()).await;
     };

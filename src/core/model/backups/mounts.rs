@@ -8,7 +8,8 @@ use std::path::Path;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::model::jobs::job::{JobSpec, TaskSpec};
-use crate::model::name::{JobId, ProjectName};
+use crate::model::name::{JobId, ProjectName, TaskName};
+use crate::model::volumes::data::DataMount;
 
 /// The characters of a name that its directory in a snapshot shows.
 const DIRECTORY_CHARS: usize = 100;
@@ -39,6 +40,17 @@ impl<'n> MountName<'n> {
         let (job, index) = replica.rsplit_once('.')?;
         let index = index.parse().ok()?;
         Some(Self::Anonymous { job: job.parse().ok()?, index, task, target: &target[1..] })
+    }
+
+    /// That of a mount of a task of a replica.
+    pub fn of(spec: &JobSpec, index: u32, task: &'n TaskName, mount: &'n DataMount) -> Self {
+        match mount {
+            DataMount::HostPath(path) => Self::HostPath(path),
+            DataMount::Anonymous(target) => {
+                let task = (spec.tasks.len() > 1).then(|| task.as_str());
+                Self::Anonymous { job: spec.id(), index, task, target }
+            }
+        }
     }
 
     /// The full name of what a user of `project` has typed.

@@ -320,28 +320,29 @@ pub struct StampOrder {
 }
 
 impl VolumeId {
-    /// What stands for a host path in orders and listings. With the node in it, two nodes that see
-    /// the same directory each have their own stamp on it.
-    pub fn of_host_path(node: &NodeName, path: &str) -> Self {
-        Self { name: format!("{node}:{path}"), is_process: false }
+    /// What stands for a host path or an anonymous volume in orders and listings. With the node in it,
+    /// two nodes that see the same directory each have their own stamp on it.
+    pub fn of_mount(node: &NodeName, name: &str) -> Self {
+        Self { name: format!("{node}:{name}"), is_process: false }
     }
 }
 
-/// The reverse of [`VolumeId::of_host_path`]; none for the name of a volume.
-pub fn host_path_in(name: &str) -> Option<&str> {
-    Some(name.split_once(':')?.1).filter(|path| path.starts_with('/'))
+/// The reverse of [`VolumeId::of_mount`]; none for the name of a volume.
+pub fn mount_in(name: &str) -> Option<&str> {
+    Some(name.split_once(':')?.1)
 }
 
 /// The data outside of named volumes without which no task of an allocation starts.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExpectedData {
-    pub host_paths: BTreeMap<String, StampRecord>,
+    /// By their host paths, or their names as anonymous volumes.
+    pub mounts: BTreeMap<String, StampRecord>,
     pub anonymous: BTreeSet<(TaskName, DataMount)>,
 }
 
 impl ExpectedData {
     pub fn is_empty(&self) -> bool {
-        self.host_paths.is_empty() && self.anonymous.is_empty()
+        self.mounts.is_empty() && self.anonymous.is_empty()
     }
 
     pub fn has_anonymous(&self, task: &TaskName, target: &str) -> bool {

@@ -10,7 +10,7 @@ mod homes;
 mod lost_writes;
 mod marks;
 mod moves;
-mod places;
+mod mounts;
 mod writers;
 
 use std::collections::BTreeMap;
@@ -145,7 +145,7 @@ impl Site {
             since: state.stamp().index,
             has_containers: true,
             has_processes: true,
-            host_paths: Vec::new(),
+            mounts: Vec::new(),
             volumes: volumes.collect(),
         };
         self.cluster.apply(VolumeChange::Listed(listing).into());

@@ -26,7 +26,8 @@ pub struct VolumeRecoveryPlan {
     /// How many of the planned volumes, in their order, can start together. No set is divided.
     pub batches: Vec<usize>,
     pub warnings: Vec<String>,
-    /// Whether a repository can't be read that may have volumes which the cluster does not know.
+    /// Whether a repository can't be read that may have volumes which the cluster does not know, or
+    /// has a host path or an anonymous volume of a removed node.
     pub may_lack_volumes: bool,
 }
 
@@ -255,6 +256,7 @@ impl VolumeRecoveryPlan {
                 let host = &snapshot.host;
                 let is_removed = state.nodes().all(|node| node.name.as_str() != host);
                 if is_removed || plan.is_paused || is_member(id) {
+                    self.may_lack_volumes |= is_removed;
                     let has_node = !is_removed || state.data_homes(job).next().is_some();
                     let node = if has_node { "" } else { " --node NODE" };
                     self.warnings.push(format!(

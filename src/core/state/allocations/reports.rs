@@ -129,7 +129,7 @@ impl ApplyContext<'_> {
         spec.iter().for_each(|spec| self.record_mounts(&before, &alloc, spec));
         self.record_arrival(&alloc);
         self.record_data_home(&alloc);
-        self.record_host_paths(&alloc);
+        self.record_stamped_mounts(&alloc);
         spec.iter().for_each(|spec| self.record_databases(&before, &alloc, spec));
         spec.iter().for_each(|spec| self.record_turns(&before, &alloc, spec));
         self.record_exits(&before, &alloc);

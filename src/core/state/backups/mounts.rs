@@ -60,13 +60,7 @@ impl State {
         for (id, job) in jobs.filter(|(_, job)| !job.purged && self.has(Rule::DataStamps)) {
             let mounts = [self.reported_mounts(job), self.unreported_mounts(id, job)];
             for (index, node, task, mount) in mounts.into_iter().flatten() {
-                let name = match &mount {
-                    DataMount::HostPath(path) => MountName::HostPath(path),
-                    DataMount::Anonymous(target) => {
-                        let task = (job.spec().tasks.len() > 1).then(|| task.name.as_str());
-                        MountName::Anonymous { job: id.clone(), index, task, target }
-                    }
-                };
+                let name = MountName::of(job.spec(), index, &task.name, &mount);
                 let source = all.entry((name.to_string(), node)).or_insert_with(|| {
                     let mut record = VolumeCopy::default();
                     record.identity = VolumeIdentity::assigned(&name.series(id, index));
@@ -90,12 +84,6 @@ impl State {
             source.record.backup = saved.max_by_key(|last| last.at).cloned().map(Into::into);
         }
         all.into_values().collect()
-    }
-
-    /// Whether the stamp on the host path with this name does not match its record.
-    pub fn lacks_host_data(&self, node: &NodeName, name: &str) -> bool {
-        let mut all = self.host_paths_on(node);
-        all.any(|(path, it)| path.trim_end_matches('/') == name && it.stamp.mismatch().is_some())
     }
 
     /// Those in a backup's scope, also the excluded ones.

@@ -349,7 +349,7 @@ impl State {
             index: alloc.index,
             grant: self.marked_grant(alloc),
             is_canary: self.is_canary(alloc),
-            expected: self.expected_data(alloc, &spec),
+            expected: self.expected_data(alloc),
             owners,
             spec,
         })

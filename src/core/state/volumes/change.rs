@@ -60,9 +60,9 @@ pub struct VolumeListing {
     /// Whether it has all volumes of processes.
     pub has_processes: bool,
     pub volumes: Vec<FoundVolume>,
-    /// The host paths whose stamps it has read.
+    /// The host paths and anonymous volumes whose stamps it has read.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub host_paths: Vec<(String, FoundStamp)>,
+    pub mounts: Vec<(String, FoundStamp)>,
 }
 
 /// A copy on a node.
@@ -232,7 +232,7 @@ impl State {
             [self, &copy].map(|state| Vec::from_iter(state.volumes.on(&listing.node)));
         has_events
             || before != after
-            || self.host_paths_on(&listing.node).ne(copy.host_paths_on(&listing.node))
+            || self.stamped_mounts_on(&listing.node).ne(copy.stamped_mounts_on(&listing.node))
             || self.volumes.inactive != copy.volumes.inactive
             || self.volumes.former != copy.volumes.former
             || self.volumes.awaited.contains(&listing.node)
@@ -299,7 +299,7 @@ impl ApplyContext<'_> {
             self.record_found(&id, listed, origin);
         }
         self.renew_volume_grants(node);
-        self.observe_host_paths(node, &listing.host_paths);
+        self.observe_mounts(node, &listing.mounts);
         let was_awaited = self.state.volumes.awaited.remove(node).is_some();
         if was_unlisted || (was_awaited && self.state.awaited_node(false).is_none()) {
             let change = VolumeEvent::Listed;

@@ -2,17 +2,18 @@
 //!
 //! It runs only there, until that node is removed, a move takes the data along, or the job no longer
 //! needs those mounts. That of a system job binds no replica, and only holds its node in a drain or a
-//! pool. `anonymous` has the nodes of anonymous volumes, and `purged` those that outlast their jobs.
+//! pool. `anonymous` has the nodes of anonymous volumes, `purged` those that outlast their jobs,
+//! and `stamps` the records with which their agents compare them.
 
 mod anonymous;
-mod host_paths;
 mod purged;
+mod stamps;
 
 use std::sync::Arc;
 
-pub use self::host_paths::HostPathRecord;
 pub(crate) use self::purged::PurgedDataTable;
 pub use self::purged::PurgedVolume;
+pub use self::stamps::MountRecord;
 use crate::model::jobs::allocation::{Allocation, Desired};
 use crate::model::jobs::job::{JobKind, JobSpec, TaskSpec, VolumeSource};
 use crate::model::name::{JobId, NodeName};

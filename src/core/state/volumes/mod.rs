@@ -63,7 +63,7 @@ pub use self::choice::{CopyChoice, CopyChoiceError, OlderVolume};
 pub use self::copies::{AsideCause, CopyLoss, CopyState, HandoverTarget};
 pub use self::history::{CopyEnd, CopyOrigin, CopyOriginKind, FormerCopy, SIZE_UNKNOWN};
 pub(crate) use self::homes::PurgedDataTable;
-pub use self::homes::{HostPathRecord, PurgedVolume};
+pub use self::homes::{MountRecord, PurgedVolume};
 pub use self::losses::{DataLoss, MountedData, nodes_in_words};
 pub use self::mounts::MountStorage;
 pub(crate) use self::mounts::StorageMount;

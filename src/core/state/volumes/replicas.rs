@@ -99,7 +99,7 @@ impl ApplyContext<'_> {
         index: u32,
         node: &NodeName,
     ) -> Vec<VolumeGrant> {
-        self.prune_host_paths(node);
+        self.prune_mounts(node);
         let replica = Replica::new(id, spec, index);
         let mut grants = self.state.grants_on(replica, node);
         for (mount, grant) in self.state.volume_uses(spec).iter().zip(&mut grants) {
@@ -339,7 +339,7 @@ impl ApplyContext<'_> {
         self.state.volumes.awaited.remove(node);
         self.state.volumes.joined.remove(node);
         self.doubt_volumes(node);
-        self.prune_host_paths(node);
+        self.prune_mounts(node);
         for (id, copy) in self.state.volumes.copies_on(node) {
             self.work.add(cost::ROW);
             let volume = self.state.volumes.get(&id).filter(|volume| !volume.is_scattered());

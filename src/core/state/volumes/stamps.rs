@@ -40,11 +40,6 @@ impl VolumeCopy {
         if self.is_disposable { None } else { self.stamp.as_deref() }
     }
 
-    /// The last stamp that it is known to have had.
-    pub fn expected_stamp(&self) -> Option<Box<DataStamp>> {
-        self.stamp_record()?.written_stamp().cloned().map(Box::new)
-    }
-
     /// Whether what its node has just found lacks its writes. The record may be minutes older.
     pub fn is_lacking_in(&self, found: Option<&FoundStamp>) -> bool {
         self.has_data() && found.is_some_and(|found| !is_whole(self.stamp.as_deref(), found))

@@ -334,7 +334,7 @@ pub struct VolumeTable {
     /// It also has volumes whose last copy was given up.
     pub(super) former: OrdMap<VolumeId, Arc<Vec<FormerCopy>>>,
     pub(super) operations: OperationTable,
-    pub(super) host_paths: OrdMap<(NodeName, String), super::HostPathRecord>,
+    pub(super) mounts: OrdMap<(NodeName, String), super::MountRecord>,
 }
 
 /// A row of a snapshot.
@@ -354,7 +354,7 @@ pub(crate) enum VolumeRow {
     Operation(Arc<OperationRecord>),
     LastOperation(u64),
     Joined(NodeName),
-    HostPath((NodeName, String), super::HostPathRecord),
+    Mount((NodeName, String), super::MountRecord),
 }
 
 impl VolumeTable {
@@ -369,8 +369,8 @@ impl VolumeTable {
     }
 
     /// Whether a host path has a record.
-    pub fn has_host_paths(&self) -> bool {
-        !self.host_paths.is_empty()
+    pub fn has_stamped_mounts(&self) -> bool {
+        !self.mounts.is_empty()
     }
 
     /// Whether there is no record, and no copy that may return.
@@ -550,7 +550,7 @@ impl Table for VolumeTable {
                     .then_some(VolumeRow::LastOperation(self.operations.last)),
             )
             .chain(self.joined.iter().cloned().map(VolumeRow::Joined))
-            .chain(self.host_paths.clone().into_iter().map(|(at, it)| VolumeRow::HostPath(at, it)))
+            .chain(self.mounts.clone().into_iter().map(|(at, it)| VolumeRow::Mount(at, it)))
     }
 
     fn put_row(&mut self, row: VolumeRow) {
@@ -573,7 +573,7 @@ impl Table for VolumeTable {
             VolumeRow::Operation(one) => self.operations.put(one),
             VolumeRow::LastOperation(id) => self.operations.last = id,
             VolumeRow::Joined(node) => drop(self.joined.insert(node)),
-            VolumeRow::HostPath(key, record) => drop(self.host_paths.insert(key, record)),
+            VolumeRow::Mount(key, record) => drop(self.mounts.insert(key, record)),
         }
     }
 

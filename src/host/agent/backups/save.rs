@@ -224,6 +224,13 @@ impl VolumeGroup<'_> {
     /// Fails unless each volume is the one that the cluster knows.
     async fn directories(&self) -> Result<Vec<PathBuf>, SessionFailure> {
         let access = self.session.volume_access().await?;
+        for (name, record) in self.stamps.iter().filter(|(name, _)| is_mount_name(name)) {
+            let (runtime, _) = runtime_of(&access, self.is_process)?;
+            if stamps::mount_mismatch(runtime, &access.owner, name, record).await?.is_some() {
+                let at = record.stamp().at.to_rfc3339();
+                return Err(failed(format!("{name} lacks the data that its jobs had at {at}")));
+            }
+        }
         let mut directories = Vec::new();
         for (name, expected) in self.names.iter().zip(&self.identities) {
             if is_mount_name(name) {

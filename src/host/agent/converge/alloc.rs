@@ -158,7 +158,7 @@ impl Alloc {
 
     pub(super) fn writes_stamped_copy(&self) -> bool {
         self.assignment.grant.volumes.iter().any(|grant| grant.writes && grant.stamp.is_some())
-            || !self.assignment.expected.host_paths.is_empty()
+            || !self.assignment.expected.mounts.is_empty()
     }
 
     /// Whether it has reported an image, and waits for the cluster's choice.

@@ -18,7 +18,7 @@ impl EventLoop {
         let writable = spec.volumes.iter().filter(|mount| !mount.read_only);
         let owner = self.owner.borrow();
         let paths = spec.host_data_paths();
-        let paths = paths.filter_map(|it| Some(VolumeId::of_host_path(&owner.as_ref()?.node, it)));
+        let paths = paths.filter_map(|it| Some(VolumeId::of_mount(&owner.as_ref()?.node, it)));
         writable.filter_map(|mount| spec.volume_of(mount, None)).chain(paths).collect()
     }
 

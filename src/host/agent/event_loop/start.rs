@@ -97,7 +97,7 @@ impl TaskStart {
                 let _ = self.events.send(Event::Reconcile(warning)).await;
             }
             for path in spec.host_data_paths() {
-                stamps::record_start(&VolumeId::of_host_path(&self.order.owner.node, path));
+                stamps::record_start(&VolumeId::of_mount(&self.order.owner.node, path));
             }
             for mount in &spec.volumes {
                 let Some(volume) = spec.volume_of(mount, None) else { continue };

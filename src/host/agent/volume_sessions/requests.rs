@@ -170,7 +170,8 @@ impl AgentSession {
             SessionFailure::failed(format!("can't read the record of a move: {error}"))
         })?;
         if let Some(runtime) = runtime {
-            volumes.extend(stamps::of_host_paths(&**runtime, &access.volume_roots, request).await);
+            let VolumeAccess { owner, volume_roots, .. } = &access;
+            volumes.extend(stamps::of_mounts(&**runtime, owner, volume_roots, request).await);
         }
         let mut anonymous = None;
         if let Some(query) = &request.anonymous {

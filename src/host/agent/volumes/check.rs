@@ -14,6 +14,7 @@ pub(crate) use self::mounts::{is_on_share, mounts_in};
 pub(crate) use self::records::DirectoryRecords;
 use super::staging::exchanged_volume;
 use super::stamps;
+use crate::model::backups::{MountName, name_in_command};
 use crate::model::jobs::allocation::ReportKind;
 use crate::model::volumes::stamp::FoundStamp;
 use crate::model::volumes::volume::{VolumeId, VolumeIdentity, recover_command, rolled_back_text};
@@ -25,7 +26,7 @@ use crate::tasks::runtime::{Runtime, RuntimeError};
 const UNREAD_STAMP: &str = "can't check that the disks of volume";
 
 /// Checks that each volume which the cluster knows on this node is still there, and that it and each
-/// host path has its data.
+/// other mount has its data.
 ///
 /// # Errors
 /// One is not, or that can't be found out.
@@ -33,7 +34,7 @@ pub(crate) async fn check(runtime: &dyn Runtime, order: &LaunchSpec) -> Result<(
     for found in expected_volumes(runtime, order).await? {
         check_stamp(runtime, order, &found).await?;
     }
-    check_host_paths(runtime, order).await
+    check_mounts(runtime, order).await
 }
 
 /// Like [`check`], for a start that is checked again later. It only reads a stamp that the servers
@@ -46,25 +47,32 @@ pub(crate) async fn check_early(
     order: &LaunchSpec,
 ) -> Result<(), RuntimeError> {
     let records = order.grants.values().filter_map(|grant| grant.stamp.as_deref());
-    let mut records = records.chain(order.expected.host_paths.values());
+    let mut records = records.chain(order.expected.mounts.values());
     if records.any(|record| record.mismatch().is_some()) {
         return check(runtime, order).await;
     }
     if order.spec.image().is_none() {
         // The sandbox of a process is filled next, which fails without the directory.
-        check_host_paths(runtime, order).await?;
+        check_mounts(runtime, order).await?;
     }
     expected_volumes(runtime, order).await.map(drop)
 }
 
-async fn check_host_paths(runtime: &dyn Runtime, order: &LaunchSpec) -> Result<(), RuntimeError> {
+async fn check_mounts(runtime: &dyn Runtime, order: &LaunchSpec) -> Result<(), RuntimeError> {
     let node = &order.owner.node;
-    for path in order.spec.host_data_paths() {
-        let Some(record) = order.expected.host_paths.get(path) else { continue };
-        let name = VolumeId::of_host_path(node, path).name;
-        let listed = EngineVolume { name, ..EngineVolume::default() };
+    for (path, record) in &order.expected.mounts {
+        let anonymous = match MountName::parse(path) {
+            Some(MountName::Anonymous { task, target, .. })
+                if task.is_none_or(|task| task == order.key.task.as_str())
+                    && order.spec.keeps_anonymous(target) =>
+            {
+                Some(target)
+            }
+            _ if order.spec.host_data_paths().any(|own| own == path) => None,
+            _ => continue,
+        };
         let recorded = record.stamp().at.to_rfc3339();
-        let why = match stamps::mismatch(runtime, &listed, Some(record)).await {
+        let why = match stamps::mount_mismatch(runtime, &order.owner, path, record).await {
             Err(why @ RuntimeError::Unavailable(_)) => return Err(why),
             Err(why) => return Err(unread_stamp(order, path, &why)),
             Ok(None) => continue,
@@ -74,11 +82,18 @@ async fn check_host_paths(runtime: &dyn Runtime, order: &LaunchSpec) -> Result<(
             ),
             Ok(Some(_)) => format!("lacks the data that its jobs last had at {recorded}"),
         };
+        let what = match anonymous {
+            Some(target) => format!("the anonymous volume at {target} on {node} {why}"),
+            None => format!(
+                "the host path {path} on {node} {why} (if deployments replace that directory, add \
+                 :ro or disposable: true to its mount)"
+            ),
+        };
+        let name = anonymous.map_or_else(|| path.clone(), |target| anonymous_name(order, target));
         let text = format!(
-            "the host path {path} on {node} {why} (if deployments replace that directory, add :ro or \
-             disposable: true to its mount); mount the disk with that data, or continue with what is \
-             there now, which deletes nothing: {}",
-            reset_command(order, path)
+            "{what}; mount the disk with that data, or continue with what is there now, which \
+             deletes nothing: {}",
+            reset_command(order, &name)
         );
         return Err(RuntimeError::VolumeNotReady(ReportKind::VolumeMissing, text));
     }
@@ -91,14 +106,17 @@ pub(crate) fn missing_anonymous(order: &LaunchSpec, target: &str) -> RuntimeErro
         "the anonymous volume at {target}, which had data, is missing on {}; mount the disk with it, \
          or start with an empty one: {}",
         order.owner.node,
-        reset_command(order, &format!("{}.{}:{target}", order.job.name, order.index))
+        reset_command(order, &anonymous_name(order, target))
     );
     RuntimeError::VolumeNotReady(ReportKind::VolumeMissing, text)
 }
 
+fn anonymous_name(order: &LaunchSpec, target: &str) -> String {
+    format!("{}.{}:{target}", order.job.name, order.index)
+}
+
 fn reset_command(order: &LaunchSpec, name: &str) -> String {
-    let is_plain = name.chars().all(|it| it.is_alphanumeric() || "/._-:".contains(it));
-    let word = if is_plain { name.into() } else { format!("'{}'", name.replace('\'', r"'\''")) };
+    let word = name_in_command(name);
     format!("orch volume reset {word} --node {} -p {}", order.owner.node, order.job.project)
 }
 

@@ -1,4 +1,4 @@
-//! When the stamps of named volumes and host paths (`model/volumes/stamp`) are read and written;
+//! When the stamps of volumes and host paths (`model/volumes/stamp`) are read and written;
 //! `directory` has how.
 //!
 //! The rise after a writer comes before the report of its end, since an operator may copy the
@@ -18,14 +18,16 @@ pub(crate) use self::directory::DirectoryAction;
 use super::check::{DirectoryRecords, has_files};
 use super::locks::{self, LockKey};
 use super::store::{VolumeLock, blocking};
+use crate::model::backups::MountName;
 use crate::model::time::{Millis, Timestamp};
 use crate::model::volumes::stamp::{
-    DataStamp, FoundStamp, StampAction, StampOrder, StampRecord, host_path_in, is_whole,
+    DataStamp, FoundStamp, StampAction, StampOrder, StampRecord, StampRelation, is_whole, mount_in,
 };
 use crate::model::volumes::volume::{VolumeId, VolumeIdentity};
 use crate::rpc::v1::{EngineVolume, StagedCopy, VolumeRequest};
 use crate::rpc::{pack, unpack};
 use crate::tasks::host_paths::checked_path;
+use crate::tasks::launch_spec::TaskOwner;
 use crate::tasks::runtime::{Runtime, RuntimeError};
 
 /// A file system or an engine that does not answer must not hold up a listing or a task's end.
@@ -71,7 +73,7 @@ pub struct StampRequest {
 
 impl StampRequest {
     pub(crate) fn host_path(&self) -> Option<PathBuf> {
-        host_path_in(&self.copy.name).map(PathBuf::from)
+        mount_in(&self.copy.name).map(PathBuf::from)
     }
 
     pub(crate) async fn action(
@@ -139,6 +141,33 @@ pub(crate) async fn mismatch(
         record_event(&id_of(listed), StampEvent::Start);
     }
     Ok(mismatch)
+}
+
+async fn anonymous(
+    runtime: &dyn Runtime,
+    owner: &TaskOwner,
+    name: &str,
+) -> Result<Option<EngineVolume>, RuntimeError> {
+    let Some((store, name)) = runtime.volume_store().zip(MountName::parse(name)) else {
+        return Ok(None);
+    };
+    store.anonymous(owner, &name).await
+}
+
+/// Like [`mismatch`], for a host path or an anonymous volume (`state/volumes/homes/stamps`).
+pub(crate) async fn mount_mismatch(
+    runtime: &dyn Runtime,
+    owner: &TaskOwner,
+    name: &str,
+    record: &StampRecord,
+) -> Result<Option<FoundStamp>, RuntimeError> {
+    if name.starts_with('/') {
+        let name = VolumeId::of_mount(&owner.node, name).name;
+        return mismatch(runtime, &EngineVolume { name, ..Default::default() }, Some(record)).await;
+    }
+    let Some(listed) = anonymous(runtime, owner, name).await? else { return Ok(None) };
+    let found = mismatch(runtime, &listed, Some(record)).await?;
+    Ok(found.filter(|found| record.compare(found) == StampRelation::Older))
 }
 
 /// Notes that a task may write to a copy from now on.
@@ -217,17 +246,28 @@ fn orders_in(request: &VolumeRequest) -> impl Iterator<Item = StampOrder> {
     request.stamp_orders.iter().filter_map(|one| unpack::<StampOrder>(one).ok())
 }
 
-/// Carries out the orders for host paths, which are listed like volumes.
+/// Carries out the orders for host paths and anonymous volumes, which are listed like volumes.
 #[expect(clippy::disallowed_methods, reason = "the simulation mounts no host path")]
-pub(crate) async fn of_host_paths(
+pub(crate) async fn of_mounts(
     runtime: &dyn Runtime,
+    owner: &TaskOwner,
     roots: &[PathBuf],
     request: &VolumeRequest,
 ) -> Vec<EngineVolume> {
     let mut all = Vec::new();
+    let mut others = Vec::new();
     let choose = async {
         for order in orders_in(request) {
-            let Some(path) = host_path_in(&order.id.name).map(str::to_owned) else { continue };
+            let Some(path) = mount_in(&order.id.name).map(str::to_owned) else { continue };
+            if !path.starts_with('/') {
+                if let Ok(Some(listed)) = anonymous(runtime, owner, &path).await
+                    && let Ok(Some(found)) = obey(runtime, &listed, &order).await
+                {
+                    let stamp = pack(&found).unwrap_or_default().into();
+                    others.push(EngineVolume { name: order.id.name, stamp, ..Default::default() });
+                }
+                continue;
+            }
             let is_first =
                 matches!(&order.action, StampAction::Follow { record, .. } if record.is_first());
             let roots = roots.to_vec();
@@ -247,6 +287,7 @@ pub(crate) async fn of_host_paths(
     };
     let _ = tokio::time::timeout(TIMEOUT, choose).await;
     add_to(runtime, &mut all, request).await;
+    all.append(&mut others);
     all
 }
 

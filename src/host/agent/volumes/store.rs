@@ -23,8 +23,9 @@ use super::simulated::SimulatedVolumes;
 use super::staging::{StagingDirectory, staged_bytes};
 use super::stamps::StampRequest;
 use crate::env::Offload;
+use crate::model::backups::MountName;
 use crate::model::volumes::stamp::FoundStamp;
-use crate::rpc::v1::{StagedCopy, TransferRequest, VolumeFacts};
+use crate::rpc::v1::{EngineVolume, StagedCopy, TransferRequest, VolumeFacts};
 use crate::tasks::launch_spec::TaskOwner;
 use crate::tasks::runtime::{RuntimeError, RuntimeFuture};
 
@@ -87,6 +88,15 @@ pub trait VolumeStore: Send + Sync {
 
     /// Returns what a copy has afterwards; none if the runtime has no stamps, or leaves it out.
     fn stamp(&self, _: StampRequest) -> RuntimeFuture<'_, Option<FoundStamp>> {
+        Box::pin(async { Ok(None) })
+    }
+
+    /// The anonymous volume that a task of a replica would get.
+    fn anonymous<'a>(
+        &'a self,
+        _: &'a TaskOwner,
+        _: &'a MountName<'a>,
+    ) -> RuntimeFuture<'a, Option<EngineVolume>> {
         Box::pin(async { Ok(None) })
     }
 

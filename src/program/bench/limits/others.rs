@@ -97,7 +97,7 @@ pub(super) const CASES: &[Case] = &[
             since: 0,
             has_containers: true,
             has_processes: true,
-            host_paths: Vec::new(),
+            mounts: Vec::new(),
             volumes: (0..cluster.size(orch_rpc::limits::NODE_VOLUMES_MAX)).map(found).collect(),
         };
         vec![VolumeChange::Listed(listing).into()]

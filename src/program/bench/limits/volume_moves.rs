@@ -63,7 +63,7 @@ pub(super) const CASES: &[Case] = &[
             since,
             has_containers: true,
             has_processes: true,
-            host_paths: Vec::new(),
+            mounts: Vec::new(),
             volumes: Vec::new(),
         };
         let count = cluster.size(MOVE_VOLUMES_MAX);
@@ -187,7 +187,7 @@ fn listing(cluster: &StateBuilder, node: &str, count: usize) -> Command {
         since: cluster.state.stamp().index,
         has_containers: false,
         has_processes: false,
-        host_paths: Vec::new(),
+        mounts: Vec::new(),
         volumes: (0..count).map(found).collect(),
     };
     VolumeChange::Listed(listing).into()

@@ -12,7 +12,7 @@ pub(super) mod list;
 mod lost_move;
 pub(super) mod moves;
 mod operations;
-mod places;
+mod mounts;
 mod recover;
 pub(super) mod single;
 pub(crate) mod sizes;

@@ -436,7 +436,7 @@ pub(super) async fn reset_volume(
     let state = &catalog.state;
     if name.contains('/') {
         let (node, change) =
-            super::places::reset(state, &caller, project, &name, query.node.as_ref())?;
+            super::mounts::reset(state, &caller, project, &name, query.node.as_ref())?;
         context.propose(&caller, key, change.into()).await?;
         return Ok(Json(VolumeReset { name, nodes: vec![node.to_string()], warning: None }));
     }

@@ -376,6 +376,11 @@ impl BackupAttempt<'_> {
             let record = volume.and_then(|it| it.copies.get(&source.copy));
             let expected = record.and_then(VolumeCopy::stamp_record);
             stamps.extend(expected.map(|record| (source.name(), record.clone())));
+            let mounts = state.stamped_mounts_on(node);
+            let own = mounts.filter(|(name, it)| {
+                name.trim_end_matches('/') == source.volume.name && !it.stamp.is_first()
+            });
+            stamps.extend(own.map(|(name, it)| (name.to_owned(), it.stamp.clone())));
             let stamp = record.and_then(VolumeCopy::recorded_stamp).cloned().map(Box::new);
             snapshot.items.push(BackupItem { kind, project, name: source.name(), series, stamp });
             saved.push(one);

@@ -22,7 +22,7 @@ use crate::model::name::{NodeName, ProjectName};
 use crate::model::nodes::node::{Node, NodeState};
 use crate::model::projects::ownership::{ClusterName, NameKind};
 use crate::model::values::validate::is_volume_name;
-use crate::model::volumes::stamp::{FoundStamp, StampAction, StampOrder, host_path_in};
+use crate::model::volumes::stamp::{FoundStamp, StampAction, StampOrder, mount_in};
 use crate::model::volumes::volume::{VolumeEvent, VolumeId, VolumeIdentity};
 use crate::rpc::pack;
 use crate::rpc::v1::session_frame::Frame;
@@ -85,7 +85,7 @@ impl ListingSchedule {
         let table = state.volumes();
         // A move of anonymous volumes has no record of a volume, and may leave staged copies.
         let is_unused =
-            table.is_empty() && table.moves().next().is_none() && !table.has_host_paths();
+            table.is_empty() && table.moves().next().is_none() && !table.has_stamped_mounts();
         if is_unused && table.awaited().is_empty() && table.writes_lost_at().is_none() {
             *self = Self::default();
             return;
@@ -114,7 +114,9 @@ impl ListingSchedule {
                     let Some(alloc) = state.alloc(*alloc) else { continue };
                     // A task reports its host paths after its start.
                     if (is_due && !alloc.grant.volumes.is_empty())
-                        || state.host_paths_of(alloc).any(|(_, it)| is_due || it.stamp.is_first())
+                        || state
+                            .stamped_mounts_of(alloc)
+                            .any(|(_, it)| is_due || it.stamp.is_first())
                     {
                         self.add(node, BATCH_DELAY);
                     }
@@ -240,7 +242,7 @@ impl VolumeListings {
 
     fn orders(&self, state: &State, node: &NodeName) -> Vec<StampOrder> {
         let now = self.consensus.state_time();
-        [state.stamp_orders(node, now), state.host_path_orders(node, now)].concat()
+        [state.stamp_orders(node, now), state.mount_orders(node, now)].concat()
     }
 
     /// Returns the time until the node's next listing; none if it has no copy.
@@ -275,10 +277,10 @@ impl VolumeListings {
         }
         let state = self.state();
         let ending = ending_requests(&state, &node.name, &volumes);
-        let host_paths = volumes
+        let mounts = volumes
             .iter()
-            .filter_map(|one| Some((host_path_in(&one.name)?.to_owned(), stamp_of(&state, one)?)));
-        let host_paths = host_paths.collect();
+            .filter_map(|one| Some((mount_in(&one.name)?.to_owned(), stamp_of(&state, one)?)));
+        let mounts = mounts.collect();
         let volumes = recorded(&state, &node.name, volumes);
         let listing = VolumeListing {
             node: node.name.clone(),
@@ -287,7 +289,7 @@ impl VolumeListings {
             has_containers,
             has_processes,
             volumes,
-            host_paths,
+            mounts,
         };
         if state.is_changed_by(&listing) {
             let command = Command::from(VolumeChange::Listed(listing));
@@ -482,7 +484,7 @@ mod tests {
             since: 1,
             has_containers: true,
             has_processes: false,
-            host_paths: Vec::new(),
+            mounts: Vec::new(),
             volumes: vec![found_volume(volume, ProjectName::default())],
         };
         crate::tests::apply(&mut state, Command::RegisterNode { spec });

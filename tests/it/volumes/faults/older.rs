@@ -137,3 +137,29 @@ fn a_database_on_a_host_path_has_one_server_and_waits_for_its_disk() {
     let _mounted = BindMount::new(&site.shell, &disk, &path);
     site.has_rows("db", "n1", 2000);
 }
+
+#[test]
+#[ignore = "scripts/test --slow volume-faults"]
+fn a_database_waits_if_its_anonymous_volume_has_gone_back_in_time() {
+    let site = DatabaseSite::start(&[]);
+    site.start_application(IMAGE, &[("db", "/www")]);
+    let files = site.files("n1", &site.anonymous_volume());
+    let stamp = format!(
+        "python3 -c 'import os; d = \"{files}\"; \
+         print([os.getxattr(d, n).hex() for n in os.listxattr(d) if \"-db-\" in n][0])'"
+    );
+    site.shell.wait(&stamp);
+    site.shell.run(&format!("orch stop shop/db --wait; cp -a {files} old")).ok();
+    let before = site.shell.run(&stamp).ok().stdout;
+    site.shell.run("orch start shop/db").ok();
+    site.has_rows("shop/db", "n1", 1000);
+    site.insert("shop/db");
+    site.shell.wait(&format!("[ \"$({stamp})\" != {} ]", before.trim()));
+    site.shell.run(&format!("orch stop shop/db --wait; rm -r {files}; cp -a old {files}")).ok();
+
+    let reset = "orch volume reset db.0:/www --node n1 -p shop";
+    site.shell.run("orch start shop/db --detach").ok();
+    site.shows("orch status shop/db", reset);
+    site.shell.run(&format!("! orch exec shop/db -- true; {reset}")).ok();
+    site.has_rows("shop/db", "n1", 1000);
+}

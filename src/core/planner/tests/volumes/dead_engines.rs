@@ -74,7 +74,7 @@ fn after_a_recovery_an_engine_that_has_never_answered_may_have_any_volume() {
         since: site.cluster.state.stamp().index,
         has_containers: false,
         has_processes: true,
-        host_paths: Vec::new(),
+        mounts: Vec::new(),
         volumes: Vec::new(),
     };
     site.cluster.apply(VolumeChange::Listed(listing).into());

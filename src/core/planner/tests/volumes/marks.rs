@@ -13,7 +13,7 @@ fn list_marks(site: &mut Site, marks: &[u64]) {
         since: state.stamp().index,
         has_containers: true,
         has_processes: true,
-        host_paths: Vec::new(),
+        mounts: Vec::new(),
         volumes: vec![FoundVolume { mark, ..site.found(&copy) }],
     };
     site.cluster.apply(VolumeChange::Listed(listing).into());

@@ -387,7 +387,7 @@ fn an_outdated_copy_stays_while_the_new_node_lacks_the_mark_of_the_move() {
         since: state.stamp().index,
         has_containers: true,
         has_processes: true,
-        host_paths: Vec::new(),
+        mounts: Vec::new(),
         volumes: vec![FoundVolume { mark, ..site.found(&on("n1")) }],
     };
     let expires = |site: &Site| {

@@ -67,9 +67,10 @@ impl ApplyContext<'_> {
         let Some(OperationSource::Snapshot(from)) = &part.source else { return };
         let Some(name @ MountName::HostPath(_)) = MountName::parse(&from.item.name) else { return };
         let is_same = |path: &&str| MountName::parse(path).as_ref() == Some(&name);
-        let recorded = self.state.host_paths_on(&order.node).map(|(path, _)| path).filter(is_same);
+        let recorded =
+            self.state.stamped_mounts_on(&order.node).map(|(path, _)| path).filter(is_same);
         for path in Vec::from_iter(recorded.map(str::to_owned)) {
-            self.forget_host_path(&order.node, &path);
+            self.forget_mount(&order.node, &path);
         }
         let jobs = self.state.jobs_of(&order.project).map(|(id, job)| (id.clone(), job.clone()));
         for (id, mut job) in Vec::from_iter(jobs) {

@@ -21,9 +21,10 @@ use crate::agent::volumes::stamps::StampRequest;
 use crate::agent::volumes::store::{
     VolumeDirectory, VolumeStore, blocking, check_removable, no_access,
 };
+use crate::model::backups::MountName;
 use crate::model::volumes::stamp::FoundStamp;
 use crate::model::volumes::volume::VolumeIdentity;
-use crate::rpc::v1::{StagedCopy, TransferRequest};
+use crate::rpc::v1::{EngineVolume, StagedCopy, TransferRequest};
 
 /// The link beside the directory of a volume that has its creation time as its target; none if a
 /// label identifies the volume. Docker reports the last change of that directory's parent as the
@@ -114,6 +115,14 @@ impl Docker {
 }
 
 impl VolumeStore for Docker {
+    fn anonymous<'a>(
+        &'a self,
+        owner: &'a TaskOwner,
+        name: &'a MountName<'a>,
+    ) -> RuntimeFuture<'a, Option<EngineVolume>> {
+        Box::pin(self.find_anonymous(owner, name))
+    }
+
     fn directory<'a>(&'a self, name: Option<&'a str>) -> RuntimeFuture<'a, VolumeDirectory> {
         Box::pin(async move {
             let root = self.local_root().await?;

@@ -74,9 +74,6 @@ impl BackupAttempt<'_> {
         }
         let state = self.controller.state();
         state.check_unfenced(&copy.node, volume).map_err(BackupRunError::Fenced)?;
-        if state.lacks_host_data(&copy.node, &volume.name) {
-            return Err(failed("it lacks the data that its jobs last had there"));
-        }
         let request =
             VolumeRequest { name: source.name(), process: volume.is_process, ..Default::default() };
         let found = match list(&self.repository, &copy.node, request).await {

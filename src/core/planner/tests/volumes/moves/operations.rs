@@ -466,6 +466,7 @@ fn a_recovery_names_a_lost_host_path_whose_restore_then_binds_its_replica() {
     let plan = plan_recovery(&site.cluster.state, &Default::default(), &inputs).unwrap();
     let command = "orch backup restore nightly /srv/pg --snapshot 4f9c01ab --replace --node NODE";
     assert!(plan.volumes.is_empty() && plan.warnings.concat().ends_with(command), "{plan:?}");
+    assert!(plan.may_lack_volumes);
 
     let id = VolumeId { name: from.item.name.clone(), is_process: false };
     let source = Some(OperationSource::Snapshot(from));

@@ -83,7 +83,7 @@ impl Site {
             since: site.cluster.state.stamp().index,
             has_containers: true,
             has_processes: true,
-            host_paths: Vec::new(),
+            mounts: Vec::new(),
             volumes: found.collect(),
         };
         site.cluster.apply(VolumeChange::Listed(listing).into());
@@ -510,7 +510,7 @@ impl Site {
             since: state.stamp().index,
             has_containers: true,
             has_processes: true,
-            host_paths: Vec::new(),
+            mounts: Vec::new(),
             volumes: vec![FoundVolume { stamp, ..self.found(&on(node)) }],
         };
         self.cluster.apply(VolumeChange::Listed(listing).into());
@@ -520,7 +520,8 @@ impl Site {
     fn rise(&mut self, node: &str) -> DataStamp {
         self.cluster.now = self.cluster.now + Millis(1000);
         let order = self.cluster.state.stamp_orders(&on(node).node, self.cluster.now).remove(0);
-        let found = self.record_on(node).expected_stamp().map(|stamp| FoundStamp::Stamp(*stamp));
+        let found = self.record_on(node).stamp_record().and_then(|it| it.written_stamp()).cloned();
+        let found = found.map(FoundStamp::Stamp);
         let next = order.action.next(&found.unwrap_or(NO_STAMP)).unwrap();
         self.list_stamp(node, next.clone());
         next

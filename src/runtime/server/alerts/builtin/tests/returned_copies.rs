@@ -42,7 +42,7 @@ fn a_copy_that_returns_after_a_restore_has_an_alert_until_it_is_removed() {
         since: scenario.state.stamp().index,
         has_containers: true,
         has_processes: true,
-        host_paths: Vec::new(),
+        mounts: Vec::new(),
         volumes: vec![found("n1")],
     };
     scenario.apply(VolumeChange::Listed(listing).into());

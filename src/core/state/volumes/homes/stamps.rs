@@ -1,14 +1,19 @@
-//! The records of the stamps on host directories, and what an agent has to find before a start.
+//! The records of the stamps on host directories and anonymous volumes, and what an agent has to
+//! find before a start.
 //!
 //! A record begins when a running task reports the path, and ends when no job needs it any more. The
 //! first stamp goes only on a directory that has a file and a writer; until then nothing is compared.
 //! Who has written those files does not matter: their times show neither that, nor whether a task of
 //! an earlier version has.
+//!
+//! A move, a restore or a new image gives an anonymous volume another directory, so only an older
+//! stamp counts against it, and any other begins a new record. Its agent notices one that is gone.
 
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use crate::model::backups::MountName;
 use crate::model::jobs::allocation::{AllocStatus, Allocation, ReportKind, StopReason};
 use crate::model::jobs::job::{JobSpec, TaskSpec};
 use crate::model::name::{JobId, NodeName, TaskName};
@@ -16,22 +21,22 @@ use crate::model::reason::Reason;
 use crate::model::time::Timestamp;
 use crate::model::volumes::data::DataMount;
 use crate::model::volumes::stamp::{
-    ExpectedData, FoundStamp, StampAction, StampOrder, StampRecord,
+    ExpectedData, FoundStamp, StampAction, StampOrder, StampRecord, StampRelation,
 };
 use crate::model::volumes::volume::{VolumeEvent, VolumeId, VolumeIdentity};
 use crate::state::machine::cost;
 use crate::state::{AllocChange, ApplyContext, Event, Rejected, RejectedCode, State};
 use crate::volumes::AnonymousMount;
 
-/// A path of a node's host with data.
+/// A host path or an anonymous volume with data, which has its path or its [`MountName`] as its key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HostPathRecord {
+pub struct MountRecord {
     pub stamp: StampRecord,
     /// Those whose tasks have reported it.
     pub jobs: BTreeSet<JobId>,
 }
 
-impl HostPathRecord {
+impl MountRecord {
     /// Whether the directory has an older or a forked stamp.
     fn is_outdated(&self) -> bool {
         self.stamp.mismatch().and_then(FoundStamp::stamp).is_some()
@@ -46,25 +51,28 @@ fn checked_paths<'s>(alloc: &Allocation, spec: &'s JobSpec) -> impl Iterator<Ite
 }
 
 impl State {
-    /// The recorded paths of a node.
-    pub fn host_paths_on<'s>(
+    /// Those of a node.
+    pub fn stamped_mounts_on<'s>(
         &'s self,
         node: &'s NodeName,
-    ) -> impl Iterator<Item = (&'s str, &'s HostPathRecord)> {
-        let all = self.volumes.host_paths.range((node.clone(), String::new())..);
+    ) -> impl Iterator<Item = (&'s str, &'s MountRecord)> {
+        let all = self.volumes.mounts.range((node.clone(), String::new())..);
         let here = all.take_while(move |((other, _), _)| other == node);
         here.map(|((_, path), record)| (path.as_str(), record))
     }
 
     /// Those that an allocation can write to.
-    pub fn host_paths_of<'s>(
+    pub fn stamped_mounts_of<'s>(
         &'s self,
         alloc: &'s Allocation,
-    ) -> impl Iterator<Item = (&'s str, &'s HostPathRecord)> {
-        self.host_paths_on(&alloc.node).filter(move |(path, _)| self.writes_path(alloc, path))
+    ) -> impl Iterator<Item = (&'s str, &'s MountRecord)> {
+        self.stamped_mounts_on(&alloc.node).filter(move |(path, _)| self.writes_path(alloc, path))
     }
 
     fn writes_path(&self, alloc: &Allocation, path: &str) -> bool {
+        if let Some(MountName::Anonymous { job, index, .. }) = MountName::parse(path) {
+            return alloc.job == job && alloc.index == index;
+        }
         // A mount becomes disposable in place.
         let current = || Some(self.job(&alloc.job)?.policies_of(alloc.version));
         let spec = alloc.own_spec.as_ref().or_else(current);
@@ -82,6 +90,13 @@ impl State {
     fn needs_path(&self, id: &JobId, node: &NodeName, path: &str) -> bool {
         let mount = DataMount::HostPath(path.to_owned());
         self.job(id).is_some_and(|job| {
+            if let Some(name @ MountName::Anonymous { index, .. }) = &MountName::parse(path) {
+                let spec = job.spec();
+                let home = self.data_home(id, spec, *index).filter(|home| home.node == *node);
+                let mut mounts = home.into_iter().flat_map(|home| &home.mounts);
+                return name.is_of(id, spec)
+                    && mounts.any(|(task, own)| MountName::of(spec, *index, task, own) == *name);
+            }
             let mut here = job.data_homes.values().filter(|home| home.node == *node);
             here.any(|home| {
                 self.is_needed(job, job.spec(), home)
@@ -90,17 +105,18 @@ impl State {
         })
     }
 
-    /// What the next listing of a node does with the stamps of its host paths.
-    pub fn host_path_orders(&self, node: &NodeName, now: Timestamp) -> Vec<StampOrder> {
-        let each = self.host_paths_on(node).filter_map(|(path, known)| {
+    /// What the next listing of a node does with their stamps.
+    pub fn mount_orders(&self, node: &NodeName, now: Timestamp) -> Vec<StampOrder> {
+        let each = self.stamped_mounts_on(node).filter_map(|(path, known)| {
             let record = known.stamp.clone();
             let is_written = self.path_writers(node, path).any(|alloc| {
-                // An agent raises a stamp itself when a writer ends, but writes no first one.
-                let at = if record.is_first() { Some(alloc.changed_at) } else { alloc.began_at };
+                // An agent raises that of a host path itself when a writer ends, but writes no first.
+                let has_risen = !record.is_first() && path.starts_with('/');
+                let at = if has_risen { alloc.began_at } else { Some(alloc.changed_at) };
                 alloc.began_at.is_some() && (!alloc.ended() || at >= Some(record.stamp().at))
             });
             (is_written || !record.is_first()).then(|| StampOrder {
-                id: VolumeId::of_host_path(node, path),
+                id: VolumeId::of_mount(node, path),
                 number: 0,
                 action: StampAction::Follow { record, rise: is_written.then_some(now) },
                 identity: VolumeIdentity::default(),
@@ -110,9 +126,9 @@ impl State {
         each.collect()
     }
 
-    /// Whether a node has listed an outdated host directory; none if a task writes to another.
+    /// Whether a node has listed an outdated one; none if a task writes to another.
     pub(in crate::volumes) fn has_only_older_paths(&self, node: &NodeName) -> Option<bool> {
-        let mut stamped = self.host_paths_on(node).filter(|(_, known)| !known.stamp.is_first());
+        let mut stamped = self.stamped_mounts_on(node).filter(|(_, known)| !known.stamp.is_first());
         stamped.try_fold(false, |has_older, (path, known)| {
             let runs = self.path_writers(node, path).any(|it| it.status == AllocStatus::Running);
             (known.is_outdated() || !runs).then_some(has_older || known.is_outdated())
@@ -130,52 +146,59 @@ impl State {
         here.flat_map(|home| &home.mounts).filter(|(_, mount)| mount.is_anonymous())
     }
 
-    pub(crate) fn expected_data(&self, alloc: &Allocation, spec: &JobSpec) -> ExpectedData {
-        let host_paths = checked_paths(alloc, spec).filter_map(|path| {
-            let known = self.volumes.host_paths.get(&(alloc.node.clone(), path.to_owned()))?;
-            (!known.stamp.is_first()).then(|| (path.to_owned(), known.stamp.clone()))
-        });
+    pub(crate) fn expected_data(&self, alloc: &Allocation) -> ExpectedData {
+        let stamped = self.stamped_mounts_of(alloc).filter(|(_, known)| !known.stamp.is_first());
+        let mounts = stamped.map(|(name, known)| (name.to_owned(), known.stamp.clone()));
         let anonymous = self.expected_anonymous(alloc).cloned().collect();
-        ExpectedData { host_paths: host_paths.collect(), anonymous }
+        ExpectedData { mounts: mounts.collect(), anonymous }
     }
 }
 
 impl ApplyContext<'_> {
     /// Follows the report of an allocation, once its job has the home.
-    pub(crate) fn record_host_paths(&mut self, alloc: &Allocation) {
-        for mount in alloc.tasks.values().flat_map(|task| task.data.iter().flatten()) {
-            let DataMount::HostPath(path) = mount else { continue };
+    pub(crate) fn record_stamped_mounts(&mut self, alloc: &Allocation) {
+        for (task, mount) in alloc
+            .tasks
+            .iter()
+            .flat_map(|(name, task)| task.data.iter().flatten().map(move |mount| (name, mount)))
+        {
+            let Some(job) = self.state.job(&alloc.job) else { return };
+            let path = &match mount {
+                DataMount::HostPath(path) => path.clone(),
+                _ => MountName::of(job.spec(), alloc.index, task, mount).to_string(),
+            };
             let key = (alloc.node.clone(), path.clone());
             self.work.add(cost::LOOKUP);
-            let known = self.state.volumes.host_paths.get(&key);
+            let known = self.state.volumes.mounts.get(&key);
             if known.is_none_or(|known| !known.jobs.contains(&alloc.job))
                 && self.state.needs_path(&alloc.job, &alloc.node, path)
                 && let Some(stamp) = self.first_stamp()
             {
-                let first = HostPathRecord { stamp, jobs: BTreeSet::new() };
-                let known = self.state.volumes.host_paths.entry(key).or_insert(first);
+                let first = MountRecord { stamp, jobs: BTreeSet::new() };
+                let known = self.state.volumes.mounts.entry(key).or_insert(first);
                 known.jobs.insert(alloc.job.clone());
             }
         }
     }
 
     /// Ends the records that no job needs, so that the next one starts with what is there.
-    pub(in crate::volumes) fn prune_host_paths(&mut self, node: &NodeName) {
-        let all = self.state.host_paths_on(node).map(|(path, it)| (path.to_owned(), it.clone()));
+    pub(in crate::volumes) fn prune_mounts(&mut self, node: &NodeName) {
+        let all =
+            self.state.stamped_mounts_on(node).map(|(path, it)| (path.to_owned(), it.clone()));
         for (path, mut known) in Vec::from_iter(all) {
             self.work.add_each(known.jobs.len(), cost::LOOKUP);
             known.jobs.retain(|id| self.state.needs_path(id, node, &path));
             if known.jobs.is_empty() {
-                self.forget_host_path(node, &path);
+                self.forget_mount(node, &path);
             } else {
-                self.state.volumes.host_paths.insert((node.clone(), path), known);
+                self.state.volumes.mounts.insert((node.clone(), path), known);
             }
         }
     }
 
     /// Ends a record, also for the allocations that wait because of it.
-    pub(in crate::volumes) fn forget_host_path(&mut self, node: &NodeName, path: &str) {
-        let known = self.state.volumes.host_paths.remove(&(node.clone(), path.to_owned()));
+    pub(in crate::volumes) fn forget_mount(&mut self, node: &NodeName, path: &str) {
+        let known = self.state.volumes.mounts.remove(&(node.clone(), path.to_owned()));
         if known.is_some_and(|known| !known.stamp.is_first()) {
             self.renew_path_writers(node, path, false);
         }
@@ -200,20 +223,26 @@ impl ApplyContext<'_> {
     }
 
     /// Follows what a listing has found.
-    pub(in crate::volumes) fn observe_host_paths(
+    pub(in crate::volumes) fn observe_mounts(
         &mut self,
         node: &NodeName,
         listed: &[(String, FoundStamp)],
     ) {
-        self.prune_host_paths(node);
+        self.prune_mounts(node);
         for (path, found) in listed {
             let key = (node.clone(), path.clone());
-            let Some(known) = self.state.volumes.host_paths.get_mut(&key) else { continue };
-            if known.stamp.is_first() && !known.stamp.compare(found).is_whole() {
-                continue;
-            }
+            let first = self.first_stamp();
+            let Some(known) = self.state.volumes.mounts.get_mut(&key) else { continue };
             let before = known.clone();
-            known.stamp.observe(found);
+            match (known.stamp.compare(found), first) {
+                (StampRelation::Absent, _) if known.stamp.is_first() => continue,
+                (StampRelation::Absent | StampRelation::Forked, Some(first))
+                    if !path.starts_with('/') =>
+                {
+                    known.stamp = first;
+                }
+                _ => known.stamp.observe(found),
+            }
             let must_stop = known.is_outdated() && !before.is_outdated();
             if !known.stamp.continues(&before.stamp) {
                 self.renew_path_writers(node, path, must_stop);
@@ -228,7 +257,7 @@ impl ApplyContext<'_> {
         path: &str,
     ) -> Result<(), Rejected> {
         let branch = self.first_stamp().map(|first| first.stamp().branch);
-        let known = self.state.volumes.host_paths.get_mut(&(node.clone(), path.to_owned()));
+        let known = self.state.volumes.mounts.get_mut(&(node.clone(), path.to_owned()));
         let Some((known, branch)) = known.filter(|it| it.stamp.mismatch().is_some()).zip(branch)
         else {
             let message = format!("the host path {path} on {node} is not known to lack its data");
@@ -249,7 +278,7 @@ impl ApplyContext<'_> {
         Ok(())
     }
 
-    /// Lets a replica that waits for an anonymous volume start with a new one.
+    /// Lets a replica that waits for an anonymous volume start with what is there, or a new one.
     pub(in crate::volumes) fn reset_anonymous(
         &mut self,
         node: &NodeName,
@@ -267,6 +296,7 @@ impl ApplyContext<'_> {
             return Err(Rejected::new(RejectedCode::Conflict, message));
         };
         self.forget_anonymous_data(own, node);
+        self.prune_mounts(node);
         self.emit_alloc(alloc.id, AllocChange::Message, &alloc.message);
         Ok(())
     }

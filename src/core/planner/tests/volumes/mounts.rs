@@ -1,10 +1,10 @@
-//! Scenarios of the stamps on host paths, and of anonymous volumes that are gone.
+//! Scenarios of the stamps on host paths and anonymous volumes.
 
 use super::homes::{parsed, pass, start, two_nodes, written};
 use super::*;
 use crate::model::jobs::allocation::ReportKind;
 use crate::model::volumes::data::DataMount;
-use crate::model::volumes::stamp::ExpectedData;
+use crate::model::volumes::stamp::{ExpectedData, mount_in};
 use crate::state::volumes::AnonymousMount;
 
 const PATH: &str = "/srv/db";
@@ -34,12 +34,12 @@ fn stamped() -> (Cluster, FoundStamp) {
 fn list(cluster: &mut Cluster, disk: &mut FoundStamp) {
     cluster.now = cluster.now + Millis::from_secs(60);
     let state = &cluster.state;
-    let mut host_paths = Vec::new();
-    for order in state.host_path_orders(&node(), cluster.now) {
+    let mut mounts = Vec::new();
+    for order in state.mount_orders(&node(), cluster.now) {
         if let Some(next) = order.action.next(disk) {
             *disk = FoundStamp::Stamp(next);
         }
-        host_paths.push((PATH.to_owned(), disk.clone()));
+        mounts.push((mount_in(&order.id.name).unwrap().to_owned(), disk.clone()));
     }
     let listing = VolumeListing {
         node: node(),
@@ -48,7 +48,7 @@ fn list(cluster: &mut Cluster, disk: &mut FoundStamp) {
         has_containers: true,
         has_processes: true,
         volumes: Vec::new(),
-        host_paths,
+        mounts,
     };
     if state.is_changed_by(&listing) {
         cluster.apply(VolumeChange::Listed(listing).into());
@@ -60,7 +60,7 @@ fn expected(cluster: &Cluster, job: &str) -> ExpectedData {
 }
 
 fn may_start(cluster: &Cluster, job: &str, disk: &FoundStamp) -> bool {
-    expected(cluster, job).host_paths.values().all(|record| record.compare(disk).is_whole())
+    expected(cluster, job).mounts.values().all(|record| record.compare(disk).is_whole())
 }
 
 fn is_accepted(cluster: &Cluster, change: &VolumeChange) -> bool {
@@ -148,4 +148,27 @@ fn a_written_anonymous_volume_is_expected_until_its_waiting_replica_is_reset() {
     });
     cluster.apply(reset.into());
     assert!(expected(&cluster, "db").is_empty());
+}
+
+#[test]
+fn an_older_anonymous_volume_stops_its_writer_and_a_restored_one_gets_a_new_stamp() {
+    let mut cluster = two_nodes();
+    let first = start(
+        &mut cluster,
+        parsed("job: db, replicas: 1, placement: { prefer: [{ 'node.name == n0': 100 }] }"),
+        &written(),
+    );
+    let mut disk = NO_STAMP;
+    list(&mut cluster, &mut disk);
+    let mut restored = NO_STAMP;
+    list(&mut cluster, &mut restored);
+    list(&mut cluster, &mut restored);
+    assert!(restored.stamp().is_some() && cluster.state.alloc(first.id).unwrap().is_active());
+
+    let mut old = restored.clone();
+    list(&mut cluster, &mut restored);
+    list(&mut cluster, &mut old);
+    assert!(!cluster.state.alloc(first.id).unwrap().is_active());
+    pass(&mut cluster);
+    assert!(!may_start(&cluster, "db", &old) && may_start(&cluster, "db", &restored));
 }

@@ -1,11 +1,12 @@
-//! Resets a host path, or an anonymous volume that is gone. Neither has the record of a volume.
+//! Resets a host path, or an anonymous volume. Neither has the record of a volume.
 
 use std::path::Path;
 
 use super::list::known_node;
 use crate::control::{Caller, Problem};
 use crate::model::access::{Kind, Permission, Verb};
-use crate::model::name::{JobId, NodeName, ProjectName};
+use crate::model::backups::MountName;
+use crate::model::name::{NodeName, ProjectName};
 use crate::state::State;
 use crate::state::volumes::{AnonymousMount, VolumeChange};
 
@@ -21,10 +22,11 @@ pub(super) fn reset(
     let node = known_node(state, node.ok_or_else(unnamed)?)?;
     let unknown = || Problem::not_found("volume", format!("{name} on {node}"));
     if !name.starts_with('/') {
-        let mount = anonymous_mount(project, name).ok_or_else(unknown)?;
+        let mount = anonymous_mount(&project, name).ok_or_else(unknown)?;
         return Ok((node.clone(), VolumeChange::AnonymousReset { node, mount }));
     }
-    let named = state.host_paths_on(&node).filter(|(path, _)| Path::new(path) == Path::new(name));
+    let named =
+        state.stamped_mounts_on(&node).filter(|(path, _)| Path::new(path) == Path::new(name));
     let (path, known) =
         named.max_by_key(|(_, known)| known.stamp.mismatch().is_some()).ok_or_else(unknown)?;
     // The jobs of several projects may have their data in it.
@@ -34,9 +36,11 @@ pub(super) fn reset(
     Ok((node.clone(), VolumeChange::HostPathReset { node: node.clone(), path: path.to_owned() }))
 }
 
-fn anonymous_mount(project: ProjectName, name: &str) -> Option<AnonymousMount> {
-    let (replica, path) = name.split_once(':')?;
-    let (job, index) = replica.rsplit_once('.')?;
-    let job = JobId { project, name: job.parse().ok()? };
-    Some(AnonymousMount { job, index: index.parse().ok()?, path: path.to_owned() })
+fn anonymous_mount(project: &ProjectName, name: &str) -> Option<AnonymousMount> {
+    let name = MountName::resolve(name, project)?;
+    let MountName::Anonymous { job, index, target, .. } = MountName::parse(&name)? else {
+        return None;
+    };
+    // The caller's permission is for that project.
+    (job.project == *project).then(|| AnonymousMount { job, index, path: target.to_owned() })
 }
