@@ -198,7 +198,9 @@ fn mount_status(state: &State, source: &BackupSource) -> VolumeCopyState {
     let BackupSource { volume, copy, .. } = source;
     if state.node(&copy.node).is_none_or(|node| node.state == NodeState::Lost) {
         VolumeCopyState::Unreachable
-    } else if state.lacks_host_data(&copy.node, &volume.name) {
+    } else if state.stamped_mounts_on(&copy.node).any(|(name, known)| {
+        name.trim_end_matches('/') == volume.name && known.stamp.mismatch().is_some()
+    }) {
         VolumeCopyState::Replaced
     } else {
         VolumeCopyState::Present

@@ -146,7 +146,7 @@ fn a_database_waits_if_its_anonymous_volume_has_gone_back_in_time() {
     let files = site.files("n1", &site.anonymous_volume());
     let stamp = format!(
         "python3 -c 'import os; d = \"{files}\"; \
-         print([os.getxattr(d, n).hex() for n in os.listxattr(d) if \"-db-\" in n][0])'"
+         print([os.getxattr(d, n).hex() for n in os.listxattr(d) if \"filled\" not in n][0])'"
     );
     site.shell.wait(&stamp);
     site.shell.run(&format!("orch stop shop/db --wait; cp -a {files} old")).ok();
