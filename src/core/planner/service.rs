@@ -571,7 +571,7 @@ impl<'s> ServicePass<'_, 's> {
     /// Places a missing replica with the version that it should have now.
     fn fill(&mut self, index: u32, slot: &ReplicaSlot<'s>) {
         if (!slot.stopping.is_empty() && !self.policy.allows_overlap())
-            || slot.stopping.iter().any(|alloc| self.pass.state.awaits_last_look(alloc))
+            || slot.stopping.iter().any(|alloc| self.pass.state.awaits_last_report(alloc))
         {
             return;
         }

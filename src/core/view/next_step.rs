@@ -8,6 +8,7 @@ use utoipa::ToSchema;
 use super::deployments::deployment::{DeploymentRow, DeploymentState};
 use super::jobs::allocation::AllocationRow;
 use super::jobs::job::{JobState, JobStatus};
+use crate::model::backups::is_mount_name;
 use crate::volumes::volume::{JobVolume, VolumeCopyState};
 
 /// A command that a response suggests to the user as the next step.
@@ -115,12 +116,12 @@ pub fn next_steps(status: &JobStatus, name: &str) -> Vec<NextStep> {
         let command = format!("orch volume status {} -p {}", volume.name, row.project);
         add(command, "show the copy from before the move, and the way back");
     }
+    // The message of a replica has the remedy for a host path or an anonymous volume.
+    let named = || status.volumes.iter().filter(|one| !is_mount_name(&one.name));
     let gave_up = status.allocations.iter().any(|copy| copy.gave_up);
     if row.state == JobState::Stopped {
         add(format!("orch start {name}"), "start it again");
-    } else if let Some(volume) = status
-        .volumes
-        .iter()
+    } else if let Some(volume) = named()
         .find(|one| matches!(one.status, VolumeCopyState::Missing | VolumeCopyState::Replaced))
     {
         add(format!("orch volume status {} -p {}", volume.name, row.project), "show its copies");
@@ -148,7 +149,8 @@ pub fn next_steps(status: &JobStatus, name: &str) -> Vec<NextStep> {
     if let Some(id) = status.volumes.iter().find_map(|one| one.recovery) {
         add(format!("orch volume operations {id} -p {}", row.project), "follow its recovery");
     }
-    if !lost.is_empty() || status.volumes.iter().any(|one| is_gone(one) && one.recovery.is_none()) {
+    let is_lost = |one: &JobVolume| one.status == VolumeCopyState::Unreachable;
+    if named().any(|one| is_lost(one) || (is_gone(one) && one.recovery.is_none())) {
         add(format!("orch volume recover {name}"), "bring back its volumes from their backups");
     }
     steps

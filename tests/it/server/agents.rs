@@ -288,7 +288,14 @@ async fn the_original_displaces_a_clone_with_an_older_stamp_that_has_connected_f
     spec.tasks[0].volumes.push(VolumeMount { source, target: "d".into(), read_only: false });
     server.propose(Command::SubmitJob { spec: spec.into(), if_version: None }).await;
     let state = server.state(|state| state.allocs().next().is_some()).await;
-    let sequence = clone.report(&[running(&state.assignments(&n1.name)[0])]).await;
+    let order = &state.assignments(&n1.name)[0];
+    let mut report = running(order);
+    let task = orch::model::jobs::allocation::TaskState {
+        started_at: Some(Timestamp(1)),
+        ..Default::default()
+    };
+    report.tasks.insert(order.spec.tasks[0].name.clone(), task);
+    let sequence = clone.report(&[report]).await;
     clone.acknowledged(sequence).await;
 
     let list = async |stamp: &DataStamp| {

@@ -290,7 +290,7 @@ fn a_job_waits_on_an_older_copy_of_its_agents_data_directory() {
     has_starts(1);
     shell.run("orch volume reset data").ok();
     has_starts(2);
-    shell.run("orch stop db --wait").ok();
+    shell.run("orch stop db --wait; orch volume save data file").ok();
 
     // No task runs on the contents that these commands put in place.
     let root = cluster.path().join("targets").display().to_string();

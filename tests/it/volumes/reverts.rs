@@ -73,15 +73,23 @@ fn a_job_waits_for_the_directory_of_its_host_path_or_for_a_reset() {
     shell.run(&format!("orch stop db --wait; mv {path} {path}.disk; orch start db --detach")).ok();
     shell.wait(&waits);
     shell.run("orch status db").ok().says(&["lacks the data", "mount the disk", ":ro"]);
+    shell.run("orch volume recover db").code(1).says(&["db waits for a host path"]);
+    shell.wait("orch alert ls | grep VolumeMissing");
     shell.run(&format!("[ ! -e {path} ]; mv {path}.disk {path}")).ok();
     has_rows(&shell, "a");
 
-    shell.run(&format!("orch stop db --wait; rm -r {path}; mkdir {path}; touch {path}/b")).ok();
-    shell.run("orch start db --detach").ok();
+    shell.run("orch stop db --purge --wait").ok().says(&["has data, and stays on n1"]);
+    shell.run(&format!("rm -r {path}; mkdir {path}; touch {path}/b")).ok();
+    shell.run("orch run db.yaml --detach").ok();
     shell.wait(&waits);
     shell.wait(&reset);
     has_rows(&shell, "b");
     shell.run("orch restart db").ok();
+
+    // A process would write to whatever is at the path now. The end of a run has the node listed.
+    shell.write("run.yaml", "{ job: run, command: 'true', volumes: ['other:d'] }");
+    shell.run(&format!("mv {path} {path}.disk; mkdir {path}; orch run run.yaml")).ok();
+    shell.wait(&waits);
 }
 
 #[test]

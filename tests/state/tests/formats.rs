@@ -91,6 +91,16 @@ fn later_commands() -> Vec<Command> {
         super::access::end_session("ci", 1),
         super::job_releases::return_to(1),
         Command::ResumeServices,
+        VolumeChange::HostPathReset { node: "n1".parse().unwrap(), path: "/srv".into() }.into(),
+        VolumeChange::AnonymousReset {
+            node: "n1".parse().unwrap(),
+            mount: crate::state::volumes::AnonymousMount {
+                job: "db".parse().unwrap(),
+                index: 0,
+                path: "/data".into(),
+            },
+        }
+        .into(),
         MoveChange::Step {
             id: 1,
             epoch: 1,

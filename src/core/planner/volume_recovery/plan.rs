@@ -235,6 +235,19 @@ impl VolumeRecoveryPlan {
         inputs: &VolumeRecoveryInputs,
         members: &Replicas,
     ) {
+        let is_in_scope = |id: &JobId| {
+            scope.job.as_ref().is_none_or(|own| own == id)
+                && scope.project.as_ref().is_none_or(|own| *own == id.project)
+        };
+        for (id, _) in state.jobs().filter(|(id, _)| is_in_scope(id)) {
+            if state.awaiting_mount(id).is_some() {
+                self.may_lack_volumes = true;
+                self.warnings.push(format!(
+                    "{id} waits for a host path or an anonymous volume, which only orch backup \
+                     restore brings back; see: orch status {id}"
+                ));
+            }
+        }
         for plan in state.backup_plans().all() {
             let Some(RepositoryContents::Listed { snapshots, .. }) =
                 inputs.repositories.get(&plan.id)

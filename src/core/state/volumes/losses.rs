@@ -254,7 +254,7 @@ impl State {
         };
         let own =
             self.volumes.all().filter(is_own).map(|(name, _)| MountStorage::Named(name.clone()));
-        let left = own.filter(|storage| !has_storage(after, storage));
+        let left = own.filter(|it| !has_storage(after, it) && !has_storage(before, it));
         let left = left.filter_map(|storage| self.data_in(&id, &StorageMount::new(storage, "")));
         left.map(|data| self.unmounted(&data, added)).collect()
     }

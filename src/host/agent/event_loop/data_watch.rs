@@ -129,7 +129,8 @@ fn may_have_anonymous(alloc: &Alloc, spec: &TaskSpec) -> bool {
     let image = alloc.tasks.get(&spec.name).and_then(|task| task.image_volumes());
     alloc.assignment.spec.is_long_running()
         && spec.image().is_some()
-        && image.is_none_or(|all| spec.may_keep_anonymous(all))
+        && (image.is_none_or(|all| spec.may_keep_anonymous(all))
+            || !alloc.assignment.expected.anonymous.is_empty())
 }
 
 /// Those that were written to, or that the agent can't read.

@@ -14,6 +14,8 @@ use crate::model::jobs::job::{JobKind, LegacyEnvironment, Protocol, TaskRuntime,
 use crate::model::mesos::marathon::{LABEL_ID, LABEL_SERVICE_PORTS, instance_id, task_id};
 use crate::model::name::{AllocId, JobId, NodeName, PortName, ProjectName, TaskName};
 use crate::model::projects::ownership::ClusterName;
+use crate::model::volumes::data::DataMount;
+use crate::model::volumes::stamp::ExpectedData;
 use crate::model::volumes::volume::{VolumeGrant, VolumeId, VolumeIdentity, VolumeUse};
 use crate::sandbox::SandboxPaths;
 use crate::secrets::TaskSecretInputs;
@@ -152,7 +154,7 @@ pub struct LaunchSpec {
     /// The grants of its allocation, with what else those volumes must have, by their names here.
     pub grants: BTreeMap<VolumeId, VolumeGrant>,
     /// What the host paths and anonymous volumes of its allocation must have.
-    pub expected: crate::model::volumes::stamp::ExpectedData,
+    pub expected: ExpectedData,
 }
 
 /// What the anonymous volumes of a task belong to.
@@ -199,7 +201,18 @@ impl LaunchSpec {
             let has_data = !self.key.alloc.is_of_command() && self.spec.keeps_anonymous(target);
             self.volumes_of != VolumeScope::Container && (self.spec.is_compose() || has_data)
         };
-        self.spec.anonymous_volumes(declared).filter(lasts).collect()
+        let mut all = Vec::from_iter(self.spec.anonymous_volumes(declared));
+        // A new image may no longer declare the volume that has the data.
+        for (task, mount) in &self.expected.anonymous {
+            if let DataMount::Anonymous(target) = mount
+                && *task == self.key.task
+                && self.spec.keeps_anonymous(target)
+                && !all.contains(&target.as_str())
+            {
+                all.push(target);
+            }
+        }
+        all.into_iter().filter(lasts).collect()
     }
 
     /// The host name and address of a task on cluster networks.

@@ -1,6 +1,6 @@
 //! The copies of volumes on this node, for all runtimes: their stamps, writers, locks and pauses.
 //!
-//! May use `host`.
+//! May use `host` and `tasks`.
 //!
 //! What always holds:
 //! - An agent starts no writer on a copy that it must not share (`agent/converge/writers`). It

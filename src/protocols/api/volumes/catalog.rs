@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::control::{Caller, Context, Problem, blocking};
 use crate::model::access::{Kind, Permission, Verb};
+use crate::model::backups::MountName;
 use crate::model::jobs::job::{JobKind, JobSpec, MountOptions, VolumeSource};
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::nodes::node::NodeState;
@@ -135,6 +136,13 @@ impl VolumeCatalog {
         let stamp = volume.found_stamp();
         known.is_some_and(|it| it.is_replaced_by(&found) || it.is_lacking_in(stamp.as_ref()))
             || inactive.is_some_and(|known| known.identity.differs_from(&found))
+            || self.state.stamped_mounts_on(node).any(|(name, known)| {
+                known.stamp.mismatch().is_some()
+                    && matches!(MountName::parse(name), Some(MountName::Anonymous { job, index, target, .. })
+                        if job.to_string() == volume.job
+                            && Some(index) == volume.replica
+                            && target == volume.target)
+            })
     }
 
     /// Whether it is an older state of a recorded copy that no replica has.

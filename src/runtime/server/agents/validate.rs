@@ -11,6 +11,7 @@ use crate::limits::{
     NODE_TEXT_CHARS_MAX, NODE_VOLUME_ROOTS_MAX, PATTERN_BYTES_MAX, REPORT_BYTES_MAX,
     REPORTS_PER_MESSAGE_MAX, TASKS_MAX,
 };
+use crate::model::backups::is_mount_name;
 use crate::model::jobs::allocation::{AllocReport, AllocStatus, Allocation};
 use crate::model::name::{NameError, NodeName};
 use crate::model::nodes::node::{NodeSpec, NodeState};
@@ -271,7 +272,9 @@ pub(crate) fn session_request(
             Ok(node)
         }
         Some(v1::session_request::Kind::Volume(volume)) => {
-            if volume.name.is_empty() && volume.action() == v1::VolumeAction::List {
+            if volume.action() == v1::VolumeAction::List
+                && (volume.name.is_empty() || is_mount_name(&volume.name))
+            {
                 return Ok(node);
             }
             ClusterName::parse(NameKind::Volume, &volume.name)

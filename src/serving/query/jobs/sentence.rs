@@ -438,7 +438,10 @@ impl SummaryInput<'_> {
         match explanation.refusals.most_frequent() {
             Some(NodeRefusal::Data { node, why }) => {
                 let node = NodeRefusal::describe_node(node, why.as_deref());
-                let why = format!("its data ({}) is on {node}", unplaced::volumes(spec));
+                let home = state.data_home(self.id, spec, first);
+                let mount = home.and_then(|home| home.mounts(spec).next());
+                let what = mount.map_or_else(|| unplaced::volumes(spec), ToString::to_string);
+                let why = format!("its data ({what}) is on {node}");
                 return Some(ReplicaProblem::DataNodeUnavailable(format!("{name}.{first}: {why}")));
             }
             Some(NodeRefusal::Project(why @ PlacementBlock::State(..))) => {

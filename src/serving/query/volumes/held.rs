@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::model::backups::name_in_command;
 use crate::model::jobs::job::{JobKind, JobSpec};
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::nodes::node::{Node, NodeState};
@@ -45,8 +46,16 @@ pub fn removal_risk(state: &State, node: &NodeName) -> Option<String> {
         return None;
     }
     let unrecorded = state.data_homes_on(node).map(|(id, index, _)| (id, index));
-    let what = if let Some((id, index)) = unrecorded.chain(homes_on(state, node)).next() {
-        format!("the data of {id}.{index}, which then starts elsewhere without it")
+    let replicas = BTreeSet::from_iter(unrecorded.chain(homes_on(state, node)));
+    let what = if !replicas.is_empty() {
+        let named = replicas.iter().take(SHOWN).map(|(id, index)| format!("{id}.{index}"));
+        let named = Vec::from_iter(named).join(", ");
+        match replicas.len() {
+            1 => format!("the data of {named}, which then starts elsewhere without it"),
+            count => format!(
+                "the data of {count} replicas, which then start elsewhere without it ({named})"
+            ),
+        }
     } else {
         let mut volumes = state.volumes().on(node);
         let (id, _) =
@@ -122,11 +131,8 @@ pub fn left_by_drain(
     }
     for (id, index, mount) in state.purged_data_on(node) {
         let (DataMount::Anonymous(path) | DataMount::HostPath(path)) = mount;
-        let message = format!(
-            "{mount} of the purged {id}.{index} stays on {node}; to find it: orch volume ls --node \
-             {node} -p {}",
-            id.project
-        );
+        let remedy = purged_remedy(id, node, mount);
+        let message = format!("{mount} of the purged {id}.{index} stays on {node}; {remedy}");
         rows.push(row(format!("{id}.{index}:{path}"), &id.project, message));
     }
     let mut named = BTreeSet::new();
@@ -295,15 +301,24 @@ fn cache_remedy(state: &State, id: &JobId, mount: &DataMount) -> String {
     }
 }
 
-/// The anonymous volumes with data that the purge of a job has left.
+fn purged_remedy(id: &JobId, node: &NodeName, mount: &DataMount) -> String {
+    let project = &id.project;
+    match mount {
+        DataMount::Anonymous(_) => format!("to find it: orch volume ls --node {node} -p {project}"),
+        DataMount::HostPath(path) => format!(
+            "if no job needs it any more: orch volume reset {} --node {node} -p {project}",
+            name_in_command(path)
+        ),
+    }
+}
+
+/// The mounts with data that the purge of a job has left.
 pub fn left_by_purge(state: &State, id: &JobId) -> Vec<String> {
     let homes = state.purged_homes().filter(|(job, ..)| *job == id);
     let texts = homes.flat_map(|(_, index, home)| {
         home.mounts.iter().map(move |(_, mount)| {
-            format!(
-                "{mount} of {id}.{index} has data, and stays on {}; to find it: orch volume ls -p {}",
-                home.node, id.project
-            )
+            let remedy = purged_remedy(id, &home.node, mount);
+            format!("{mount} of {id}.{index} has data, and stays on {}; {remedy}", home.node)
         })
     });
     texts.take(PURGED_SHOWN).collect()

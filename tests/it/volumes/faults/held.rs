@@ -90,3 +90,21 @@ fn a_command_or_a_batch_job_gets_a_running_database_read_only() {
     shell.run("orch run dump.yaml; orch exec db -- ls /www/dump /www/command").ok();
     site.has_rows("db", "n1", 1000);
 }
+
+#[test]
+#[ignore = "scripts/test --slow volume-faults"]
+fn a_database_keeps_its_anonymous_volume_with_an_image_that_declares_none() {
+    let site = DatabaseSite::start(&[]);
+    let docker = site.docker("n1");
+    let commit = format!("{docker} commit --change 'VOLUME /www' $({docker} create {IMAGE}) v:1");
+    site.shell.run(&commit).ok();
+    site.write_service("db", &site.task("v:1", ""), "");
+    site.shell.run("orch run db.yaml").ok();
+    site.shell.wait(&super::sql("db", super::CREATE));
+    site.shows("orch status db", "db.0:/www on n1");
+    site.write_service("db", &site.task(IMAGE, ""), "");
+    for command in ["orch run db.yaml", "orch restart db"] {
+        site.shell.run(command).ok();
+        site.has_rows("db", "n1", 1000);
+    }
+}

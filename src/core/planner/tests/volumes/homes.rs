@@ -158,7 +158,7 @@ fn a_file_that_is_written_during_a_stop_or_a_purge_holds_the_next_replica() {
 }
 
 #[test]
-fn a_replica_that_may_overlap_is_placed_only_after_the_last_look_at_its_volume() {
+fn a_replica_that_may_overlap_is_placed_only_after_the_last_report_of_its_volume() {
     let mut cluster = two_nodes();
     let spec = parsed(&format!("{DB}, update: {{ order: start-first }}"));
     let first = start(&mut cluster, spec.clone(), &[]);

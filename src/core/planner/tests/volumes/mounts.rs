@@ -108,11 +108,11 @@ fn an_older_host_path_stops_its_writer_and_lets_a_clone_be_displaced() {
 }
 
 #[test]
-fn a_host_path_is_expected_after_a_stop_but_not_once_no_job_has_needed_it() {
+fn a_host_path_is_expected_after_a_stop_or_a_purge_but_not_once_no_job_has_needed_it() {
     let stop = |purge| Command::StopJob { job: "db".parse().unwrap(), purge };
     let spec = job("db", "read_only: true").into();
     let reader = Command::SubmitJob { spec, if_version: None };
-    for (command, is_fresh) in [(stop(false), false), (stop(true), true), (reader, true)] {
+    for (command, is_fresh) in [(stop(false), false), (stop(true), false), (reader, true)] {
         let (mut cluster, _) = stamped();
         cluster.apply(command);
         pass(&mut cluster);
@@ -120,6 +120,19 @@ fn a_host_path_is_expected_after_a_stop_but_not_once_no_job_has_needed_it() {
         pass(&mut cluster);
         assert_eq!(may_start(&cluster, "db", &NO_STAMP), is_fresh);
     }
+}
+
+#[test]
+fn the_host_path_of_a_purged_job_holds_its_node_until_a_reset() {
+    let (mut cluster, _) = stamped();
+    cluster.apply(Command::StopJob { job: "db".parse().unwrap(), purge: true });
+    pass(&mut cluster);
+    assert!(cluster.state.has_data_on(&node()));
+    cluster.apply(VolumeChange::HostPathReset { node: node(), path: PATH.into() }.into());
+    assert!(!cluster.state.has_data_on(&node()));
+    cluster.submit(job("db", ""));
+    pass(&mut cluster);
+    assert!(may_start(&cluster, "db", &NO_STAMP));
 }
 
 #[test]

@@ -59,7 +59,7 @@ impl State {
     }
 
     /// Whether the last report of an allocation that is being stopped may bind its replica to its node.
-    pub fn awaits_last_look(&self, alloc: &Allocation) -> bool {
+    pub fn awaits_last_report(&self, alloc: &Allocation) -> bool {
         alloc.tasks.values().any(|task| task.data.is_some())
             && self.may_have_anonymous(alloc)
             && self

@@ -1,5 +1,6 @@
 //! What a purge does to the anonymous volumes of a job: those with data stay, for the next job of
-//! that name or until `orch volume rm`, and agents remove the others.
+//! that name or until `orch volume rm`, and agents remove the others. Its host paths are remembered
+//! too, until `orch volume reset`.
 //!
 //! Agents remove one only if a purge is recorded here. That a job is missing is no reason: it may
 //! have expired, or an older snapshot may have been restored.
@@ -29,7 +30,7 @@ pub(crate) struct PurgedData {
     up_to: AllocId,
     /// The paths of the anonymous volumes that were disposable.
     disposable: BTreeSet<String>,
-    /// The anonymous volumes with data, by replica, until a job has them again.
+    /// The mounts with data, by replica, until a job has them again.
     homes: BTreeMap<u32, DataHome>,
     /// They are a system job's, whose indices name no replica.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -87,7 +88,7 @@ impl State {
         Some(if has_no_data { PurgedVolume::Remove } else { PurgedVolume::RemoveUnlessWritten })
     }
 
-    /// The replicas of purged jobs that have left data in anonymous volumes.
+    /// The replicas of purged jobs that have left data outside of named volumes.
     pub fn purged_homes(&self) -> impl Iterator<Item = (&JobId, u32, &DataHome)> {
         let all = self.purged_data.all.iter().flat_map(|(id, purged)| {
             purged.homes.iter().map(move |(index, home)| (id, *index, home))
@@ -95,7 +96,14 @@ impl State {
         all.filter(|(_, _, home)| self.node(&home.node).is_some())
     }
 
-    /// Those volumes on a node.
+    /// Whether a purged job has left data in a mount on a node.
+    pub(super) fn has_purged(&self, id: &JobId, node: &NodeName, mount: &DataMount) -> bool {
+        let homes = self.purged_data.all.get(id).into_iter().flat_map(|it| it.homes.values());
+        let mut here = homes.filter(|home| home.node == *node && self.node(node).is_some());
+        here.any(|home| home.mounts.iter().any(|(_, own)| own == mount))
+    }
+
+    /// Their mounts on a node.
     pub fn purged_data_on<'s>(
         &'s self,
         node: &'s NodeName,
@@ -136,7 +144,7 @@ impl ApplyContext<'_> {
             }
             return;
         }
-        if !job.may_leave_anonymous() {
+        if !job.may_leave_anonymous() && job.data_homes.is_empty() {
             return self.clear_anonymous(id);
         }
         let all = &mut self.state.purged_data.all;
@@ -144,9 +152,10 @@ impl ApplyContext<'_> {
         let disposable = job.disposable_targets();
         self.work.add_each(job.data_homes.len(), cost::ROW);
         for (index, mut home) in job.data_homes.clone() {
-            home.mounts.retain(
-                |(_, mount)| matches!(mount, DataMount::Anonymous(at) if !disposable.contains(at)),
-            );
+            home.mounts.retain(|(_, mount)| match mount {
+                DataMount::Anonymous(at) => !disposable.contains(at),
+                DataMount::HostPath(_) => job.spec().all_tasks().any(|it| it.keeps_data(mount)),
+            });
             if !home.mounts.is_empty() {
                 homes.insert(index, home);
             }
@@ -190,7 +199,10 @@ impl ApplyContext<'_> {
         let purged = self.state.purged_data.all.keys().inspect(|_| self.work.add(cost::SCAN));
         let purged = purged.filter(|id| id.project == *project);
         // The purge of the project's jobs may not have come to all of them yet.
-        let jobs = self.state.jobs_of(project).filter(|(_, job)| job.may_leave_anonymous());
+        let jobs = self
+            .state
+            .jobs_of(project)
+            .filter(|(_, job)| job.may_leave_anonymous() || !job.data_homes.is_empty());
         for id in BTreeSet::from_iter(purged.chain(jobs.map(|(id, _)| id)).cloned()) {
             self.state.purged_data.all.remove(&id);
             self.purge_with_data(&id);
@@ -222,20 +234,45 @@ impl ApplyContext<'_> {
     /// Gives a job that begins with `spec` the data which a purged one of its name has left.
     pub(crate) fn resume_purged_data(&mut self, job: &mut Job, spec: &JobSpec) {
         let id = spec.id();
-        let Some(purged) = self.state.purged_data.all.get_mut(&id) else { return };
-        if !spec.is_long_running()
-            || !spec.passes_on_anonymous()
-            || purged.is_per_node != (spec.kind == JobKind::System)
-        {
+        let Some(purged) = self.state.purged_data.all.get(&id) else { return };
+        if purged.is_per_node != (spec.kind == JobKind::System) {
             return;
         }
         self.work.add_each(purged.homes.len(), cost::ROW);
-        for (index, home) in purged.homes.extract_if(.., |_, it| it.mounts(spec).next().is_some()) {
-            if !purged.is_per_node {
-                job.volume_nodes.insert(index, home.node.clone());
+        let passes_on = spec.is_long_running() && spec.passes_on_anonymous();
+        let is_per_node = purged.is_per_node;
+        for (index, home) in purged.homes.clone() {
+            let has_anonymous = home.mounts(spec).any(DataMount::is_anonymous);
+            let is_resumed = if has_anonymous {
+                passes_on
+            } else {
+                // A purge and a constraint are the way to follow a host path that was copied by hand.
+                home.mounts(spec).next().is_some() && !self.state.excludes_node(spec, &home.node)
+            };
+            if is_resumed && let Some(purged) = self.state.purged_data.all.get_mut(&id) {
+                purged.homes.remove(&index);
+                if has_anonymous && !is_per_node {
+                    job.volume_nodes.insert(index, home.node.clone());
+                }
+                job.data_homes.insert(index, home);
             }
-            job.data_homes.insert(index, home);
         }
+    }
+
+    /// Forgets that purged jobs had data in a host path, and returns whether any had.
+    pub(super) fn release_purged_path(&mut self, node: &NodeName, path: &str) -> bool {
+        let mount = DataMount::HostPath(path.to_owned());
+        let all = self.state.purged_data_on(node).inspect(|_| self.work.add(cost::SCAN));
+        let own = all.filter(|(_, _, own)| **own == mount);
+        let replicas = Vec::from_iter(own.map(|(id, index, _)| (id.clone(), index)));
+        for (id, index) in &replicas {
+            let Some(purged) = self.state.purged_data.all.get_mut(id) else { continue };
+            if let Some(home) = purged.homes.get_mut(index) {
+                home.mounts.retain(|(_, own)| *own != mount);
+            }
+            purged.homes.retain(|_, home| !home.mounts.is_empty());
+        }
+        !replicas.is_empty()
     }
 
     /// An operator has removed an anonymous volume from a node.

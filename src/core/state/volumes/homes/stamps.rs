@@ -1,7 +1,8 @@
 //! The records of the stamps on host directories and anonymous volumes, and what an agent has to
 //! find before a start.
 //!
-//! A record begins when a running task reports the path, and ends when no job needs it any more. The
+//! A record begins when a running task reports the path, and ends when no job, purged or not, needs it.
+//! The
 //! first stamp goes only on a directory that has a file and a writer; until then nothing is compared.
 //! Who has written those files does not matter: their times show neither that, nor whether a task of
 //! an earlier version has.
@@ -89,6 +90,9 @@ impl State {
 
     fn needs_path(&self, id: &JobId, node: &NodeName, path: &str) -> bool {
         let mount = DataMount::HostPath(path.to_owned());
+        if self.has_purged(id, node, &mount) {
+            return true;
+        }
         self.job(id).is_some_and(|job| {
             if let Some(name @ MountName::Anonymous { index, .. }) = &MountName::parse(path) {
                 let spec = job.spec();
@@ -146,10 +150,32 @@ impl State {
         here.flat_map(|home| &home.mounts).filter(|(_, mount)| mount.is_anonymous())
     }
 
+    /// An allocation of a job whose agent does not find the data of a host path or an anonymous volume.
+    pub fn awaiting_mount(&self, id: &JobId) -> Option<&Allocation> {
+        self.live_of(id).map(|alloc| &**alloc).find(|alloc| {
+            let lacks_stamp =
+                || self.stamped_mounts_of(alloc).any(|(_, it)| it.stamp.mismatch().is_some());
+            alloc.is_active()
+                && alloc.message.report_kind() == Some(ReportKind::VolumeMissing)
+                && (lacks_stamp() || self.expected_anonymous(alloc).next().is_some())
+        })
+    }
+
     pub(crate) fn expected_data(&self, alloc: &Allocation) -> ExpectedData {
         let stamped = self.stamped_mounts_of(alloc).filter(|(_, known)| !known.stamp.is_first());
         let mounts = stamped.map(|(name, known)| (name.to_owned(), known.stamp.clone()));
-        let anonymous = self.expected_anonymous(alloc).cloned().collect();
+        let is_own = |spec: &JobSpec, at: &str| {
+            spec.tasks.iter().any(|task| task.anonymous_volumes(&[]).any(|own| own == at))
+        };
+        // An agent mounts these even if the image no longer declares them. To take a mount out of the
+        // file has needed consent.
+        let is_kept = |(_, mount): &&(TaskName, DataMount)| {
+            let (DataMount::Anonymous(at) | DataMount::HostPath(at)) = mount;
+            let mut versions = self.job(&alloc.job).into_iter().flat_map(|job| &job.versions);
+            self.spec_of(alloc).is_some_and(|spec| is_own(spec, at))
+                || !versions.any(|known| is_own(&known.spec, at))
+        };
+        let anonymous = self.expected_anonymous(alloc).filter(is_kept).cloned().collect();
         ExpectedData { mounts: mounts.collect(), anonymous }
     }
 }
@@ -200,16 +226,20 @@ impl ApplyContext<'_> {
     pub(in crate::volumes) fn forget_mount(&mut self, node: &NodeName, path: &str) {
         let known = self.state.volumes.mounts.remove(&(node.clone(), path.to_owned()));
         if known.is_some_and(|known| !known.stamp.is_first()) {
-            self.renew_path_writers(node, path, false);
+            self.renew_path_writers(node, path, None);
         }
     }
 
-    /// Sends a changed record to the agent of a path's writers. `must_stop`: stops those that run.
-    fn renew_path_writers(&mut self, node: &NodeName, path: &str, must_stop: bool) {
+    /// Sends a changed record to the agent of a path's writers, and stops those that run on `wrong`.
+    fn renew_path_writers(&mut self, node: &NodeName, path: &str, wrong: Option<&FoundStamp>) {
         self.work.add_each(self.state.allocs_on(node).count(), cost::SCAN);
         let active = self.state.path_writers(node, path).filter(|alloc| alloc.is_active());
         for mut alloc in Vec::from_iter(active.cloned()) {
             let id = alloc.id;
+            // A container keeps its directory when a disk is unmounted, whereas a process finds another.
+            let mut tasks = self.state.spec_of(&alloc).into_iter().flat_map(|spec| &spec.tasks);
+            let must_stop = wrong
+                .is_some_and(|it| it.stamp().is_some() || tasks.any(|task| task.image().is_none()));
             if must_stop && alloc.status == AllocStatus::Running {
                 let why = Reason::VolumeChanged { volume: path.into() };
                 self.request_stop_with_message(id, StopReason::Moved, &why);
@@ -243,23 +273,30 @@ impl ApplyContext<'_> {
                 }
                 _ => known.stamp.observe(found),
             }
-            let must_stop = known.is_outdated() && !before.is_outdated();
+            let wrong = known.stamp.mismatch().map(|_| found);
             if !known.stamp.continues(&before.stamp) {
-                self.renew_path_writers(node, path, must_stop);
+                self.renew_path_writers(node, path, wrong);
             }
         }
     }
 
-    /// Accepts what a host path has in place of its data.
+    /// Accepts what a host path has in place of its data, and gives up that of purged jobs.
     pub(in crate::volumes) fn reset_host_path(
         &mut self,
         node: &NodeName,
         path: &str,
     ) -> Result<(), Rejected> {
         let branch = self.first_stamp().map(|first| first.stamp().branch);
+        let was_purged = self.release_purged_path(node, path);
+        if was_purged {
+            self.prune_mounts(node);
+        }
         let known = self.state.volumes.mounts.get_mut(&(node.clone(), path.to_owned()));
         let Some((known, branch)) = known.filter(|it| it.stamp.mismatch().is_some()).zip(branch)
         else {
+            if was_purged {
+                return Ok(());
+            }
             let message = format!("the host path {path} on {node} is not known to lack its data");
             return Err(Rejected::new(RejectedCode::Conflict, message));
         };
@@ -267,7 +304,7 @@ impl ApplyContext<'_> {
         let parent = found.unwrap_or(known.stamp.stamp());
         known.stamp = StampRecord::branched(Some(parent), found, branch, self.stamp.at);
         let project = known.jobs.first().map(|job| job.project.clone());
-        self.renew_path_writers(node, path, false);
+        self.renew_path_writers(node, path, None);
         let name = path.to_owned();
         self.emit(Event::VolumeChanged {
             project,

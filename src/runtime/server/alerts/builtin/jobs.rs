@@ -445,7 +445,15 @@ pub(super) fn missing_volumes(input: &RuleInput) -> Vec<Condition> {
                     | VolumeWait::RolledBack { .. }
                     | VolumeWait::Unconfirmed
             )
-        })?;
+        });
+        let Some(wait) = wait else {
+            let alloc = input.state.awaiting_mount(id)?;
+            return Some(Condition::of_job(id).describe(
+                &format!("{id}: a host path or an anonymous volume on {} lacks its data", alloc.node),
+                "Mount the disk with that data, restore it from a backup, or reset it",
+                &format!("orch status {}", full_name(id)),
+            ));
+        };
         let remedy = if matches!(wait, VolumeWait::Unconfirmed) {
             "Start the agents that the cluster has forgotten, then run orch volume confirm"
         } else if matches!(wait, VolumeWait::RolledBack { saved_at: Some(_), .. }) {
