@@ -25,6 +25,7 @@ use crate::common::follow::Follower;
 use crate::common::output::format::{bytes, last_backup, or_dash, printable};
 use crate::common::output::warn;
 use crate::common::target::ProjectFlag;
+use crate::model::backups::is_mount_name;
 use crate::model::name::NodeName;
 use crate::model::projects::ownership::{ClusterName, NameKind};
 use crate::view::encoding::time::age;
@@ -111,7 +112,7 @@ enum VolumeVerb {
     Reset {
         /// The volume; with --node, also a host path, or JOB.INDEX:/PATH for an anonymous volume
         #[arg(value_name = "NAME", value_parser = |text: &str| {
-            if is_place(text) { Ok(text.to_owned()) } else { volume_name(text) }
+            if is_mount_name(text) { Ok(text.to_owned()) } else { volume_name(text) }
         })]
         name: String,
         #[command(flatten)]
@@ -139,11 +140,6 @@ fn volume_name(text: &str) -> Result<String, String> {
         }
         _ => ClusterName::parse(NameKind::Volume, text).map(|name| name.text),
     }
-}
-
-/// Whether a name is a host path, or the path of an anonymous volume.
-fn is_place(name: &str) -> bool {
-    name.starts_with('/') || name.contains(":/")
 }
 
 pub(crate) async fn run(args: VolumeArgs, context: &Context) -> Outcome {
@@ -247,7 +243,7 @@ async fn status(name: &str, scope: &VolumeScope, context: &Context) -> Result<()
 
 async fn reset(name: &str, scope: &VolumeScope, context: &Context) -> Result<(), Failure> {
     let mut rows = Vec::new();
-    if !is_place(name) {
+    if !is_mount_name(name) {
         rows = scope.list(Some(name), false, context).await?.items;
     }
     let is_there = |row: &VolumeRow| {
@@ -267,7 +263,11 @@ async fn reset(name: &str, scope: &VolumeScope, context: &Context) -> Result<(),
     let full_name = volume.map_or(name, |row| row.name.as_str());
     let call = ApiCall::new(Method::POST, ["volumes", full_name, "reset"]).query(&query);
     let reset = context.client.json::<VolumeReset>(call).await.map_err(|failure| {
-        if failure.exit == Exit::NOT_FOUND && !is_place(name) { not_found(name) } else { failure }
+        if failure.exit == Exit::NOT_FOUND && !is_mount_name(name) {
+            not_found(name)
+        } else {
+            failure
+        }
     })?;
     reset.warning.iter().for_each(|text| warn(text));
     context.output.value(&reset, || {

@@ -161,7 +161,9 @@ async fn follow(
 ) -> Outcome {
     let name = job_name(&changed.project, &changed.job);
     let version = changed.version;
-    changed.warnings.iter().for_each(|text| warn(&format!("job {name}: {text}")));
+    // The warnings about data name their job already.
+    let job = format!("job {name}: ");
+    changed.warnings.iter().for_each(|it| warn(&format!("{job}{}", it.trim_start_matches(&job))));
     // A workflow is never up: it has runs.
     let is_workflow =
         async { fetch(&id, context).await.is_ok_and(|job| job.row.r#type == "workflow") };
