@@ -3,14 +3,13 @@
 //! A record outlives jobs and nodes. Agents hold the data; the leader records what they list
 //! (`change`). `binding` decides where a replica may run, `replicas` follows allocations, `moves`
 //! takes copies to other nodes, and `recovery` makes the records after an upgrade or a restore.
-//! `awaited` has the nodes that have yet to confirm those records, and `lost_writes` those that they
-//! lack. `copies` has the states of a copy and the steps between them; `history` keeps where it came
-//! from. An operator decides among several copies with `choice`, to which
-//! `advice` leads. `losses` has the data that a new version would start without, by its
-//! `mounts`, and `writers` the databases in volumes. `turns` keeps their writers first.
-//! `frameworks` and `system` cover the jobs that no copy binds to a node. `stamps` notices a disk
-//! or a host that was rolled back. `operations` has the restores, uploads, removals and recoveries. Start at
-//! `table`.
+//! `awaited` has the nodes that have yet to confirm those records, and `lost_writes` those that
+//! they lack. `copies` has the states of a copy and the steps between them; `history` keeps where
+//! it came from. An operator decides among several copies with `choice`, to which `advice` leads.
+//! `losses` has the data that a new version would start without, by its `mounts`, and `writers` the
+//! databases in volumes. `turns` keeps their writers first. `frameworks` and `system` cover the
+//! jobs that no copy binds to a node. `stamps` notices a disk or a host that was rolled back.
+//! `operations` has the restores, uploads, removals and recoveries. Start at `table`.
 //!
 //! `homes` keeps a replica with its host paths and anonymous volumes, and `choice/older` a service
 //! from a volume that lacks its later writes.

@@ -6,8 +6,8 @@
 //! | `Current` | has the data of its replicas | yes, if its stamp is not behind | no |
 //! | `Gone` | is not where its record says | no: its replicas wait | no |
 //! | `Aside` | has data that may not be the newest | see [`AsideCause`] | no |
-//! | `Incoming` | is being written by a move | no | no |
-//! | `Left` | was left behind by a move | no | yes |
+//! | `Incoming` | is being written by a move, or was in part | no | once its move has ended |
+//! | `Left` | was left behind by a move | no | after a day |
 //! | `Discarded` | is being removed | no | |
 //!
 //! | step | when | why it is safe |

@@ -1,11 +1,10 @@
 //! The records of the stamps on host directories and anonymous volumes, and what an agent has to
 //! find before a start.
 //!
-//! A record begins when a running task reports the path, and ends when no job, purged or not, needs it.
-//! The
-//! first stamp goes only on a directory that has a file and a writer; until then nothing is compared.
-//! Who has written those files does not matter: their times show neither that, nor whether a task of
-//! an earlier version has.
+//! A record begins when a running task reports the path, and ends when no job, purged or not, needs
+//! it. The first stamp goes only on a directory that has a file and a writer; until then nothing is
+//! compared. Who has written those files does not matter: their times show neither that, nor
+//! whether a task of an earlier version has.
 //!
 //! A move, a restore or a new image gives an anonymous volume another directory, so only an older
 //! stamp counts against it, and any other begins a new record. Its agent notices one that is gone.
