@@ -5,7 +5,7 @@ RESULTS=tests/release/results
 # The slow suites that a release has to pass. Those of a lane run one after the other.
 FIRST_LANE=(ship one-host mesos-site)
 SECOND_LANE=(backups volume-moves)
-GATE=(package install footprint upgrade "${FIRST_LANE[@]}" "${SECOND_LANE[@]}")
+GATE=(package install footprint upgrade long "${FIRST_LANE[@]}" "${SECOND_LANE[@]}")
 
 is_in_gate() { [[ " ${GATE[*]} " == *" $1 "* ]]; }
 

@@ -73,10 +73,12 @@ use self::scenarios::ShortScenario;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// What `scripts/test` runs. Each runs for at least 60 simulated seconds. The longest come first, so
-/// that all cores are busy until the end.
+/// What the slow suite `long` runs. Each runs for at least 60 simulated seconds. The longest come
+/// first, so that all cores are busy until the end.
 const FIXED_SEEDS: &[u64] = &[7, 30, 10, 2, 3, 4, 14, 6, 21, 11, 16, 100, 9, 8];
-/// Those of them that run twice, and must give the same trace.
+/// Those of them that CI runs: three storms, and the scenarios of images and releases.
+const SHORT_SEEDS: &[u64] = &[2, 4, 3, 9, 8];
+/// Those that run twice, and must give the same trace.
 const REPEATED_SEEDS: [u64; 3] = [2, 7, 10];
 /// The simulated seconds of their storm.
 const FIXED_STORM: &str = "40";
@@ -84,9 +86,12 @@ const FIXED_STORM: &str = "40";
 /// Simulates a cluster under faults.
 #[derive(Debug, Parser)]
 struct Options {
-    /// The seeds of scripts/test; fails unless each kind of fault and workload occurs in them
+    /// The fixed seeds; fails unless each kind of fault and workload occurs in them
     #[arg(long, conflicts_with_all = ["seeds", "from", "minutes", "storm", "seed", "scenario"])]
     fixed: bool,
+    /// With --fixed: only those of scripts/test, which lack some kinds
+    #[arg(long, requires = "fixed")]
+    short: bool,
     /// How many seeds to run
     #[arg(long, default_value_t = 50)]
     seeds: u64,
@@ -181,8 +186,9 @@ fn run_one(seed: u64, options: &Options, launcher: &Launcher) -> ExitCode {
 
 fn run_many(options: &Options, launcher: &Launcher) -> ExitCode {
     let began = Instant::now();
-    let count = if options.fixed { FIXED_SEEDS.len() as u64 } else { options.seeds };
-    let nth_seed = |n: u64| if options.fixed { FIXED_SEEDS[n as usize] } else { options.from + n };
+    let fixed = if options.short { SHORT_SEEDS } else { FIXED_SEEDS };
+    let count = if options.fixed { fixed.len() as u64 } else { options.seeds };
+    let nth_seed = |n: u64| if options.fixed { fixed[n as usize] } else { options.from + n };
     let next = AtomicU64::new(0);
     let threads = options.threads.unwrap_or_else(|| {
         std::thread::available_parallelism().map_or(1, std::num::NonZeroUsize::get)
@@ -236,7 +242,8 @@ fn run_many(options: &Options, launcher: &Launcher) -> ExitCode {
         print_line(&format!("seed {seed} failed: {why}"));
     }
     // A simulation in which nothing happens proves nothing.
-    let must_have_all = options.fixed || (done >= 50 && options.scenario.is_none());
+    let must_have_all =
+        (options.fixed && !options.short) || (done >= 50 && options.scenario.is_none());
     let missing = if must_have_all { total.missing(done >= 200) } else { Vec::new() };
     if !missing.is_empty() {
         print_line(&format!("too little happened; no seed has: {}", missing.join(", ")));

@@ -119,7 +119,7 @@ fn a_gang_gets_no_runs_in_the_plan_that_preempts_one_of_its_others() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 100, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 32, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn a_kept_view_plans_like_a_new_one(

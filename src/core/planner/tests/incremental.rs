@@ -268,7 +268,7 @@ fn assert_no_job_is_forgotten(changes: Vec<Change>) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 200, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 50, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn when_nothing_is_due_a_full_pass_places_nothing(

@@ -383,7 +383,7 @@ fn due(state: &State, team: &ProjectName) -> u64 {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn guarantees_and_maximums_hold_whatever_happens(

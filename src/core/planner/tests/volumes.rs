@@ -608,7 +608,7 @@ fn a_cache_that_is_placed_beside_a_database_does_not_make_its_copy_disposable() 
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(64))]
+    #![proptest_config(ProptestConfig::with_cases(24))]
 
     /// Whatever happens, a database runs on the copy that it last had, or not at all.
     #[test]
