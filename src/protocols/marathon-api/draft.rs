@@ -6,6 +6,8 @@
 //! request came first, the command is refused and drafted again: apply does not translate, and so
 //! gives the same result in every release.
 
+mod data;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -421,6 +423,7 @@ impl<'d, 'c> WriteBuilder<'d, 'c> {
                     std::slice::from_ref(&target.spec),
                 )?;
             }
+            self.check_data(id, target)?;
             self.warn_of_volumes(id, before.as_ref().map(|one| &*one.spec), &target.spec);
             self.add_warnings(id, &target.declaration.unmet);
         }
@@ -463,25 +466,6 @@ impl<'d, 'c> WriteBuilder<'d, 'c> {
             return Err(self.invalid(id, InvalidDefinition::object("/id", why)));
         }
         Ok(())
-    }
-
-    /// Marathon refused to change persistent volumes, and gave a new app empty ones.
-    fn warn_of_volumes(&mut self, id: &str, before: Option<&JobSpec>, after: &JobSpec) {
-        let state = self.draft.catalog.state;
-        let [old, new] = [before, Some(after)].map(|spec| {
-            let uses = spec.into_iter().flat_map(|spec| state.volume_uses(spec));
-            uses.filter(|one| one.is_per_replica).map(|one| one.id).collect::<BTreeSet<_>>()
-        });
-        for volume in
-            old.symmetric_difference(&new).filter(|one| state.volumes().get(one).is_some())
-        {
-            let what = if old.contains(volume) {
-                "is no longer mounted; its data stays, and returns with its containerPath"
-            } else {
-                "exists, so the app starts with earlier data; see: orch volume ls"
-            };
-            self.warnings.push(format!("{id}: persistent volume {} {what}", volume.name));
-        }
     }
 
     fn add_warnings(&mut self, id: &str, unmet: &[String]) {

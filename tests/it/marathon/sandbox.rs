@@ -53,12 +53,19 @@ fn a_process_has_its_files_and_keeps_its_volume_until_it_is_wiped() {
     let id = marathon.tasks("/db", 1)[0]["id"].take();
     let wiped = marathon.post("/v2/tasks/delete?wipe=true", &json!({ "ids": [id] })).ok();
     assert!(warnings(&wiped).contains("the volume stays"));
-    marathon.until("/v2/apps/db/tasks", |all| each(&all["tasks"], "slaveId") == ["n2"]);
-    for (container, warning) in
-        [(&json!({ "type": "MESOS" }), "no longer mounted"), (&app["container"], "earlier data")]
-    {
-        let changed =
-            marathon.put("/v2/apps/db?force=true", &json!({ "container": container })).ok();
+    marathon.until("/v2/apps/db/tasks", |all| {
+        each(&all["tasks"], "slaveId") == ["n2"] && each(&all["tasks"], "state") == ["TASK_RUNNING"]
+    });
+    let mut moved = json!({ "container": app["container"] });
+    moved["container"]["volumes"][0]["containerPath"] = json!("other");
+    let refused = marathon.put("/v2/apps/db?force=true", &moved);
+    assert_eq!(refused.status, 422);
+    for (container, flag, warning) in [
+        (&json!({ "type": "MESOS" }), "&accept_empty=true", "no longer mounted"),
+        (&app["container"], "", "earlier data"),
+    ] {
+        let path = format!("/v2/apps/db?force=true{flag}");
+        let changed = marathon.put(&path, &json!({ "container": container })).ok();
         assert!(warnings(&changed).contains(warning), "{}", warnings(&changed));
     }
 
