@@ -117,7 +117,7 @@ pub struct Job {
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub databases: OrdMap<String, DatabaseKind>,
     /// Whether its order depends on its data in paths of the host, or on its image's volumes:
-    /// it has had such a version under `Rule::HostData`.
+    /// it has had such a version under `Rule::HostData`, or an agent has searched those volumes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub guards_host_data: bool,
     /// It is a migration that was stopped by its removal, so that its started runs continue.

@@ -65,6 +65,23 @@ fn each_replica_keeps_them_also_over_a_purge() {
 }
 
 #[test]
+fn an_update_has_the_first_file_that_its_old_task_writes_when_it_stops() {
+    let image = BuiltImage::with_stop_signal("SIGUSR1");
+    let cluster = Cluster::single("docker");
+    image.build(&["VOLUME /data"]);
+    let file = cluster.job_file(&format!(
+        "job: db\nreplicas: 1\nimage: {}\nnetwork_mode: none\nupdate: {{ min_healthy: 0s }}\n\
+         shutdown_delay: 0s\ncommand: [sh, -c, 'trap \"touch /data/dump; exit\" USR1; sleep 999 & wait']\n",
+        image.name
+    ));
+    run(&cluster, &file).ok();
+    assert_eq!(shell(&cluster, "db", "find /data -type f"), "");
+    cluster.orch(&["restart", "db"]).ok();
+    assert_eq!(shell(&cluster, "db", "find /data -type f"), "/data/dump");
+    cluster.orch(&["stop", "db", "--purge", "--wait"]).ok();
+}
+
+#[test]
 fn a_job_file_keeps_the_volume_of_its_image_once_it_was_written_to() {
     let image = BuiltImage::unique();
     let cluster = Cluster::single("docker");

@@ -15,7 +15,9 @@ pub(crate) use self::purged::PurgedDataTable;
 pub use self::purged::PurgedVolume;
 pub use self::stamps::MountRecord;
 use crate::model::jobs::allocation::{Allocation, Desired};
-use crate::model::jobs::job::{JobKind, JobSpec, TaskSpec, VolumeSource};
+use crate::model::jobs::job::{
+    JobKind, JobSpec, TaskSpec, UpdatePolicy, UpdateStrategy, VolumeSource,
+};
 use crate::model::name::{JobId, NodeName};
 use crate::model::volumes::data::{DataHome, DataMount};
 use crate::state::machine::cost;
@@ -32,17 +34,18 @@ impl Job {
     }
 
     /// Whether two containers of a replica would get the same anonymous volume with data, and the job
-    /// does not ask for that. A job file can't.
+    /// does not ask for that, which a job file can't. Without a stated order, one that is still empty
+    /// counts too, since a task may write its first file when it stops.
     pub(super) fn stops_first_for_anonymous(&self) -> bool {
         let spec = self.spec();
-        if !spec.is_compose() {
-            let mut homes = self.volume_nodes.keys().filter_map(|index| self.data_homes.get(index));
-            return homes.any(|home| home.mounts(spec).any(DataMount::is_anonymous));
+        let mut homes = self.volume_nodes.keys().filter_map(|index| self.data_homes.get(index));
+        if !spec.is_compose() && homes.any(|home| home.mounts(spec).any(DataMount::is_anonymous)) {
+            return true;
         }
         let may_keep = |declared| spec.tasks.iter().any(|task| task.may_keep_anonymous(declared));
         let mut pins = self.images.values().flat_map(|pins| pins.all());
         self.guards_host_data
-            && spec.overlaps_without_data()
+            && overlaps_by_default(spec)
             && (may_keep(&[]) || pins.any(|pin| may_keep(&pin.config.volumes)))
     }
 
@@ -175,10 +178,14 @@ impl ApplyContext<'_> {
         shared_paths
             .retain(|path| known.spec().all_tasks().flat_map(created_paths).any(|it| it == path));
         let has_changed = here.map_or(!mounts.is_empty(), |home| home.mounts != mounts);
-        if !has_changed && shared_paths == known.shared_paths {
+        let guards_host_data = known.guards_host_data || self.state.may_have_anonymous(alloc);
+        if !has_changed
+            && shared_paths == known.shared_paths
+            && guards_host_data == known.guards_host_data
+        {
             return;
         }
-        let mut job = Job { shared_paths, ..Job::clone(known) };
+        let mut job = Job { shared_paths, guards_host_data, ..Job::clone(known) };
         let mut is_replaced = false;
         if has_changed && !is_by_node && alloc.desired != Desired::Run {
             let mut all = self.state.allocs_of(&alloc.job).inspect(|_| self.work.add(cost::SCAN));
@@ -197,6 +204,15 @@ impl ApplyContext<'_> {
         self.work.add(cost::JOB);
         self.state.put_job(alloc.job.clone(), Arc::new(job));
     }
+}
+
+/// Whether a service that passes on its anonymous volumes is start-first without having asked for it.
+fn overlaps_by_default(spec: &JobSpec) -> bool {
+    if spec.is_compose() {
+        return spec.overlaps_without_data();
+    }
+    let UpdatePolicy { strategy, order, limits, .. } = spec.update;
+    (strategy, order, limits) == (UpdateStrategy::Rolling, None, None) && spec.passes_on_anonymous()
 }
 
 /// The index of the home on a node, or else an unused one.

@@ -75,13 +75,13 @@ fn make_ineligible(cluster: &mut Cluster, node: &NodeName) {
 }
 
 #[test]
-fn the_volume_of_an_image_makes_a_job_file_stop_first_once_it_was_written_to() {
+fn the_volume_of_an_image_makes_a_job_file_stop_first_unless_it_is_empty_and_the_file_objects() {
     for more in ["", "update: { order: start-first }"] {
         for found in [&written()[..], &[]] {
             let mut cluster = two_nodes();
             let first = start(&mut cluster, parsed(&format!("{DB}, {more}")), found);
             cluster.apply(Command::RestartJob { job: id() });
-            assert_eq!(pass(&mut cluster), found.is_empty(), "{more}");
+            assert_eq!(pass(&mut cluster), found.is_empty() && !more.is_empty(), "{more}");
             let second = cluster.running("db")[0];
             assert!(second.id != first.id && (found.is_empty() || second.node == first.node));
         }
