@@ -38,10 +38,8 @@ fn a_job_waits_for_a_reset_if_only_the_disk_of_its_volume_was_reverted() {
     let stamped_at = "orch volume status rows -o json | jq -e '.[0].record.stamped_at'";
     shell.wait(stamped_at);
     let (name, value) = stamp_of(&volume).unwrap();
-    // The start makes the stamp rise, so that the record can't be behind what was read.
-    let before = shell.run(&format!("orch restart db >&2; {stamped_at}")).ok().stdout;
+    // Only the rise at the end of the writer is certain to follow, and the wait has to cover it.
     shell.run("orch exec db -- touch d/b; orch stop db --wait").ok();
-    shell.wait(&format!("[ \"$({stamped_at})\" != '{}' ]", before.trim()));
     rustix::fs::setxattr(&volume, &name[..], &value, rustix::fs::XattrFlags::REPLACE).unwrap();
     std::fs::remove_file(volume.join("b")).unwrap();
 

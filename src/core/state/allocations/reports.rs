@@ -130,6 +130,7 @@ impl ApplyContext<'_> {
         self.record_arrival(&alloc);
         self.record_data_home(&alloc);
         self.record_stamped_mounts(&alloc);
+        self.record_writer_end(&before, &alloc);
         spec.iter().for_each(|spec| self.record_databases(&before, &alloc, spec));
         spec.iter().for_each(|spec| self.record_turns(&before, &alloc, spec));
         self.record_exits(&before, &alloc);

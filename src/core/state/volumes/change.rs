@@ -233,6 +233,10 @@ impl State {
         has_events
             || before != after
             || self.stamped_mounts_on(&listing.node).ne(copy.stamped_mounts_on(&listing.node))
+            || self
+                .volumes
+                .unlisted_ends_on(&listing.node)
+                .ne(copy.volumes.unlisted_ends_on(&listing.node))
             || self.volumes.inactive != copy.volumes.inactive
             || self.volumes.former != copy.volumes.former
             || self.volumes.awaited.contains(&listing.node)
@@ -300,6 +304,7 @@ impl ApplyContext<'_> {
         }
         self.renew_volume_grants(node);
         self.observe_mounts(node, &listing.mounts);
+        self.record_listed_ends(node, listing.since);
         let was_awaited = self.state.volumes.awaited.remove(node).is_some();
         if was_unlisted || (was_awaited && self.state.awaited_node(false).is_none()) {
             let change = VolumeEvent::Listed;

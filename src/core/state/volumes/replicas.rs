@@ -338,6 +338,7 @@ impl ApplyContext<'_> {
     pub(crate) fn leave_volumes(&mut self, node: &NodeName) {
         self.state.volumes.awaited.remove(node);
         self.state.volumes.joined.remove(node);
+        self.state.volumes.unlisted_ends.remove(node);
         self.doubt_volumes(node);
         self.prune_mounts(node);
         for (id, copy) in self.state.volumes.copies_on(node) {

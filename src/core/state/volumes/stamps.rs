@@ -1,8 +1,9 @@
 //! The records of the stamps on copies (`model/volumes/stamp`).
 //!
 //! A copy that is behind its record, or lacks its stamp, counts as replaced. Until its first stamp,
-//! it is judged by the marks of 0.5.0 (`import`).
+//! it is judged by the marks of 0.5.0 (`import`). `ends` has the rises that are yet to be recorded.
 
+mod ends;
 pub(super) mod import;
 
 use xxhash_rust::xxh3::xxh3_64;

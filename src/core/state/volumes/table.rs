@@ -335,6 +335,8 @@ pub struct VolumeTable {
     pub(super) former: OrdMap<VolumeId, Arc<Vec<FormerCopy>>>,
     pub(super) operations: OperationTable,
     pub(super) mounts: OrdMap<(NodeName, String), super::MountRecord>,
+    /// The log index at which a job's last writer on a node has ended, until that node is listed.
+    pub(super) unlisted_ends: OrdMap<NodeName, BTreeMap<JobId, u64>>,
 }
 
 /// A row of a snapshot.
@@ -355,6 +357,7 @@ pub(crate) enum VolumeRow {
     LastOperation(u64),
     Joined(NodeName),
     Mount((NodeName, String), super::MountRecord),
+    UnlistedEnds(NodeName, BTreeMap<JobId, u64>),
 }
 
 impl VolumeTable {
@@ -551,6 +554,12 @@ impl Table for VolumeTable {
             )
             .chain(self.joined.iter().cloned().map(VolumeRow::Joined))
             .chain(self.mounts.clone().into_iter().map(|(at, it)| VolumeRow::Mount(at, it)))
+            .chain(
+                self.unlisted_ends
+                    .clone()
+                    .into_iter()
+                    .map(|(node, jobs)| VolumeRow::UnlistedEnds(node, jobs)),
+            )
     }
 
     fn put_row(&mut self, row: VolumeRow) {
@@ -574,6 +583,7 @@ impl Table for VolumeTable {
             VolumeRow::LastOperation(id) => self.operations.last = id,
             VolumeRow::Joined(node) => drop(self.joined.insert(node)),
             VolumeRow::Mount(key, record) => drop(self.mounts.insert(key, record)),
+            VolumeRow::UnlistedEnds(node, jobs) => drop(self.unlisted_ends.insert(node, jobs)),
         }
     }
 

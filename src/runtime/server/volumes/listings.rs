@@ -84,8 +84,10 @@ impl ListingSchedule {
     fn follow(&mut self, state: &State, peers: &AgentPeers) {
         let table = state.volumes();
         // A move of anonymous volumes has no record of a volume, and may leave staged copies.
-        let is_unused =
-            table.is_empty() && table.moves().next().is_none() && !table.has_stamped_mounts();
+        let is_unused = table.is_empty()
+            && table.moves().next().is_none()
+            && !table.has_stamped_mounts()
+            && !table.has_unlisted_ends();
         if is_unused && table.awaited().is_empty() && table.writes_lost_at().is_none() {
             *self = Self::default();
             return;
@@ -107,6 +109,12 @@ impl ListingSchedule {
             match &record.event {
                 Event::NodeChanged { node, state: NodeState::Ready, .. } => {
                     self.add(node, BATCH_DELAY)
+                }
+                // A purge may have removed the allocation by now.
+                Event::AllocChanged { node, .. }
+                    if table.unlisted_ends_on(node).next().is_some() =>
+                {
+                    self.add(node, BATCH_DELAY);
                 }
                 Event::AllocChanged { alloc, node, change, message, .. } => {
                     let is_due = matches!(change, AllocChange::Status | AllocChange::Restarted)

@@ -62,7 +62,13 @@ impl ProgressReader<'_> {
         let lost = nodes.into_iter().filter(|node| self.state.is_node_lost(node));
         let lost = Vec::from_iter(lost.map(NodeName::as_str));
         if lost.is_empty() {
-            return row(WaitOutcome::Up, "stopped".to_owned());
+            return match self.state.node_of_unlisted_end(id) {
+                None => row(WaitOutcome::Up, "stopped".to_owned()),
+                Some(node) => row(
+                    WaitOutcome::Waiting,
+                    format!("its tasks have ended; waiting for {node} to list its volumes"),
+                ),
+            };
         }
         let message = format!(
             "it may still run on {}, which is lost; it stops there when the agent reconnects, or \

@@ -265,6 +265,21 @@ fn each_wait_names_the_command_that_ends_it() {
 }
 
 #[test]
+fn a_stop_is_open_until_a_later_listing_also_if_that_finds_no_rise() {
+    let mut site = Site::with_stamps();
+    let id = db("n0").id();
+    assert_eq!(site.cluster.state.node_of_unlisted_end(&id), None);
+    site.stop_unlisted();
+    let mut bytes = Vec::new();
+    crate::state::snapshots::snapshot::write(&site.cluster.state, &mut bytes).unwrap();
+    let state = crate::state::snapshots::snapshot::read(&mut &bytes[..]).unwrap();
+    assert_eq!(state.node_of_unlisted_end(&id), Some(&on("n0").node));
+    site.stamps = None;
+    site.settle();
+    assert!(!site.cluster.state.volumes().has_unlisted_ends());
+}
+
+#[test]
 fn a_copy_of_format_5_gets_its_stamp_without_a_restart_and_not_on_another_disk() {
     for is_other_disk in [false, true] {
         let mut site = Site::of_format(5).running_db();
