@@ -75,7 +75,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// What the slow suite `long` runs. Each runs for at least 60 simulated seconds. The longest come
 /// first, so that all cores are busy until the end.
-const FIXED_SEEDS: &[u64] = &[7, 30, 10, 2, 3, 4, 14, 6, 21, 11, 16, 100, 9, 8];
+const FIXED_SEEDS: &[u64] = &[7, 30, 10, 2, 3, 4, 14, 6, 21, 11, 16, 100, 107, 9, 8];
 /// Those of them that CI runs: three storms, and the scenarios of images and releases.
 const SHORT_SEEDS: &[u64] = &[2, 4, 3, 9, 8];
 /// Those that run twice, and must give the same trace.
